@@ -3,7 +3,14 @@
 //
 // A survey is one reading of the cluster's state. A finding is what one source, such as the disks or a backup, shows
 // about lost records. Its doubts are reasons why more records may be lost than were counted.
-import { buildLossFinding, decideLoss, type Loss, type LossFinding, listCurrentFindings } from '../model/loss.ts'
+import {
+  buildLossFinding,
+  decideLoss,
+  isLossFound,
+  type Loss,
+  type LossFinding,
+  listCurrentFindings,
+} from '../model/loss.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
@@ -23,10 +30,19 @@ const SERVING_VERDICTS: ReadonlySet<Verdict> = new Set(['healthy', 'at-risk', 'c
 
 /**
  * Tells whether a diagnosis ends the incident. Normally the cluster must be healthy. If the health checks of a recovery
- * have just passed (`isVerified`), only another failure keeps the incident open.
+ * have just passed (`isVerified`), only another failure or missing data keeps the incident open. An incident with lost
+ * data also stays open while kdr cannot read the backup store.
  */
-export const isIncidentOver = ({ verdict, next }: Diagnosis, isVerified: boolean): boolean =>
-  isVerified ? next[0] !== 'recover' && (SERVING_VERDICTS.has(verdict) || verdict === 'unknown') : verdict === 'healthy'
+export const isIncidentOver = (
+  { verdict, next, storedData, unfinishedRestore }: Diagnosis,
+  { isVerified, hasLostData }: { readonly isVerified: boolean; readonly hasLostData: boolean },
+): boolean => {
+  if (storedData === 'missing' || unfinishedRestore !== undefined || (storedData === 'unread' && hasLostData))
+    return false
+  return isVerified
+    ? next[0] !== 'recover' && (SERVING_VERDICTS.has(verdict) || verdict === 'unknown')
+    : verdict === 'healthy'
+}
 
 export interface IncidentRun {
   readonly run: string
@@ -146,6 +162,15 @@ export class LossLedger {
 /** Returns the loss that these runs have found so far. */
 export const readLossSoFar = (runs: readonly IncidentRun[]): Loss =>
   decideLoss({ findings: new LossLedger(runs).findings, isComplete: false })
+
+/** Whether these runs have found a loss, have left something unrestored, or have set out to rebuild the cluster. */
+export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>
+  isLossFound(readLossSoFar(runs)) ||
+  runs.some(
+    ({ run, lines }) =>
+      isRunOfScenario(run, 'complete-loss') ||
+      lines.some((line) => line.type === 'run.finished' && (line.verdict?.shortfalls.length ?? 0) > 0),
+  )
 
 /**
  * Opens the log through which steps read and record the baselines and losses of the incident. A baseline is the state

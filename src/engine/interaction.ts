@@ -141,6 +141,8 @@ export interface RehearsalDeps<Options> {
   readonly observe: SurveyTaker
   /** Finds the disaster that a survey shows. */
   readonly diagnose: (now: Survey) => Diagnosis
+  /** Like `diagnose`, but also compares the cluster with its backup store. Omitted where there can be none. */
+  readonly diagnoseWithStore?: (now: Survey) => Promise<Diagnosis>
   readonly events: EventSink
   readonly interrupt: InterruptSource
   /** Hides secrets in all text that leaves the engine. */

@@ -7,18 +7,18 @@
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { type Message, spellCommands } from '../model/advice.ts'
+import { formatKdrCommand, type Message, spellCommands } from '../model/advice.ts'
 import { parseAclKey } from '../model/contents.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import { listFenceMarkerNames } from '../model/fence-acls.ts'
 import type { Known } from '../model/known.ts'
-import { valueOr } from '../model/known.ts'
+import { valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
 import { buildVerdict, type FollowUp, type Shortfall } from '../model/verdict.ts'
 import { formatDuration, type Millis, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
-import { type IncidentRun, isIncidentOver } from './incident.ts'
+import { type IncidentRun, involvesLostData, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
 
@@ -149,6 +149,8 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   const isRestoreComplete = unacceptedShortfalls.length === 0
   const leftOut = declinedSteps.length > 0 && `left out: ${declinedSteps.map(({ sentence }) => sentence).join('; ')}`
   const laterCommands = declinedSteps.flatMap(({ commands }) => commands.slice(0, 1))
+  const laterHint = laterCommands.length === 0 ? null : `to do it later: ${laterCommands.join('; ')}`
+  const [repair] = compact(unacceptedShortfalls.map((each) => each.repair))
   const [exit, cause] = [
     missedTargets.length > 0 ? 'breached' : 'ok',
     unknownLoss === null ? null : 'loss-unknown',
@@ -166,7 +168,7 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
       isRestoreComplete && unknownLoss === null && `recovered and verified${describeLossWindow(context)}`,
       leftOut,
     ]).join('; '),
-    hint: laterCommands.length === 0 ? null : `to do it later: ${laterCommands.join('; ')}`,
+    hint: repair === undefined ? laterHint : formatKdrCommand(repair),
     verdict: buildVerdict({
       cause: isRestoreComplete ? cause : 'incomplete',
       detail:
@@ -225,23 +227,37 @@ export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun =
 }
 
 /**
- * Adds to the result whether the incident is over, which means that the cluster needs no further run. If this run found
- * nothing to recover after earlier runs, someone may have repaired the cluster by hand, so kdr diagnoses it again.
+ * Tells whether the cluster needs no further run. If this run found nothing to recover after earlier runs, someone may
+ * have repaired the cluster by hand, so kdr diagnoses it again. It also does that if earlier runs have lost data,
+ * because a repair of servers does not show whether that data is back.
  */
-export const judgeIncident = async (
+const hasEndedIncident = async (
   { deps, surveyMemory }: RunContext,
+  { examined, verdict: { cause, shortfalls } }: JudgedRun,
+  earlier: readonly IncidentRun[],
+): Promise<boolean> => {
+  const isVerified = examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
+  if ((!isVerified && cause !== 'nothing-to-recover') || shortfalls.some(({ repair }) => repair !== undefined))
+    return false
+  if (!isVerified && earlier.length === 0) return true
+
+  const criteria = { isVerified, hasLostData: involvesLostData(earlier) }
+  if (isVerified && (!criteria.hasLostData || deps.scenario.restoresData === true))
+    return surveyMemory.last !== null && isIncidentOver(deps.diagnose(surveyMemory.last), criteria)
+  const diagnosis = await deps
+    .observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal)
+    .then((now) => (deps.diagnoseWithStore ?? deps.diagnose)(now))
+    .catch(() => null)
+  return diagnosis !== null && isIncidentOver(diagnosis, criteria)
+}
+
+/** Adds to the result whether the incident is over. */
+export const judgeIncident = async (
+  context: RunContext,
   end: JudgedRun,
   earlier: readonly IncidentRun[],
 ): Promise<JudgedRun> => {
-  const { cause } = end.verdict
-  const isVerified = end.examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
-  let now = isVerified ? surveyMemory.last : null
-  if (cause === 'nothing-to-recover' && earlier.length > 0)
-    now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal).catch(() => null)
-  const over =
-    now === null
-      ? cause === 'nothing-to-recover' && earlier.length === 0
-      : isIncidentOver(deps.diagnose(now), isVerified)
+  const over = await hasEndedIncident(context, end, earlier)
   const [startedAt] = earlier.flatMap(({ lines }) => lines[0]?.at ?? []).sort()
   const incident = { earlierRuns: earlier.map(({ run }) => run), over, ...omitUndefined({ startedAt }) }
   return { ...end, verdict: { ...end.verdict, incident } }
@@ -260,8 +276,8 @@ export const reportRemainingFence = async (
 ): Promise<JudgedRun> => {
   if (deps.scenario.restoresData !== true || !changed) return end
   const live = await deps.ports.backup.acls(deps.ports.clock.deadline(FENCE_READ_TIMEOUT_MS)).catch(() => null)
-  const surveyed = surveyMemory.last && valueOr(surveyMemory.last.rights, null)
-  const acls = live?.known ? live.value : [...(surveyed ? valueOr(surveyed.acls, []) : [])].map(parseAclKey)
+  const surveyed = surveyMemory.last && valueForDisplay(surveyMemory.last.rights, null)
+  const acls = live?.known ? live.value : [...(surveyed ? valueForDisplay(surveyed.acls, []) : [])].map(parseAclKey)
   const names = listFenceMarkerNames(acls)
   if (names.topics.length + names.groups.length === 0) return end
 

@@ -56,7 +56,7 @@ const checkRegistryDependencies = (now: Survey): CheckOutcome => {
 }
 
 /** Checks that every instance and the topic have the same schemas, including all expected ones. More are no error. */
-const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): CheckOutcome => {
+const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[], hasBackup: boolean): CheckOutcome => {
   const view = getRegistryView(now)
   if (view === null) return unknownCheck('the registry')
   if (!view.stored.known) return unknownCheck(`${view.topic}: ${view.stored.why}`)
@@ -77,16 +77,16 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[]): Chec
     )
 
   const onEveryInstance = `the same on ${view.instances.length} instances`
+  const noList = hasBackup ? '' : '; kdr has no earlier list that shows whether one is missing'
   const text =
     expected.length > 0
       ? `all ${expected.length} expected schemas are there, ${onEveryInstance}`
-      : `${plural(stored.length, 'schema')}${view.stored.value.isDenied ? '' : ` in ${view.topic}`}, ${onEveryInstance}; ` +
-        'kdr has no earlier list that shows whether one is missing'
+      : `${plural(stored.length, 'schema')}${view.stored.value.isDenied ? '' : ` in ${view.topic}`}, ${onEveryInstance}${noList}`
 
   return passCheck(
     toEvidence(stored.length, 'schema'),
     text,
-    skipCheck('the registry has no schemas, and kdr has no earlier list of them'),
+    skipCheck(`the registry has no schemas${hasBackup ? '' : ', and kdr has no earlier list of them'}`),
   )
 }
 
@@ -127,12 +127,13 @@ const checkRegistryProbe = ({ schemas }: Survey, judgesRecords: boolean): CheckO
 /**
  * Runs the registry's checks. `expected` are the schemas that must be there: those of an export, or those that kdr
  * found before the recovery. Records that cannot be decoded fail a check only if `judgesRecords` is set. A recovery
- * leaves it off, because it cannot repair such records, and reports them at its end instead.
+ * leaves it off, because it cannot repair such records, and reports them at its end instead. `hasBackup` says that
+ * another step compares the schemas with a backup.
  */
 export const checkRegistryHealth = (
   now: Survey,
   expected: readonly SchemaKey[],
-  { judgesRecords = false } = {},
+  { judgesRecords = false, hasBackup = false } = {},
 ): readonly HealthCheck[] => [
   {
     id: 'registry-answers',
@@ -150,7 +151,7 @@ export const checkRegistryHealth = (
     id: 'registry-schemas',
     title: 'Every subject, version and id is there',
     source: 'Schema Registry, its topic',
-    ...checkSchemasComplete(now, expected),
+    ...checkSchemasComplete(now, expected, hasBackup),
   },
   {
     id: 'registry-proof',

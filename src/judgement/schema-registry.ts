@@ -5,11 +5,12 @@
 // `stored` are the schemas in the registry's topic, and `held` are those in an instance's memory. A "manifest" is an
 // exported list of schemas.
 import { compact, groupBy, unique } from '../collections.ts'
-import { advise, kdr, type Message } from '../model/advice.ts'
+import { advise, kdr, kdrNext, type Message } from '../model/advice.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
 import { shellQuote } from '../model/escaping.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, type NodeSettings } from '../model/node.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../model/facts.ts'
+import { isKnownAs, isKnownFalse, isKnownTrue, type Known, known, listKnownValues, unknown } from '../model/known.ts'
+import type { ClusterNode, NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
 import {
   describeSchemaVersion,
@@ -31,11 +32,13 @@ import {
   ruleUnknown,
 } from './diagnosis/rules.ts'
 import { joinTruncated } from './findings.ts'
+import { toSchemaRestoreCommand } from './store-evidence.ts'
 
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
 const REGISTRY_STARTUP_MS = minutes(2)
 
-export const getRegistryView = ({ registry }: Survey): RegistryView | null => valueOr(registry, null)
+/** Returns null if there is no view. Only `registry.known` tells whether the cluster has no registry. */
+export const getRegistryView = ({ registry }: Survey): RegistryView | null => (registry.known ? registry.value : null)
 
 /** A missing dependency, which makes every restart fail. `lacksData` means that it could not be read. */
 interface RegistryDependencyProblem {
@@ -146,13 +149,14 @@ export const findProvenDependencyProblem = (now: Survey): RegistryDependencyProb
 }
 
 /**
- * Lists the URLs that several instances advertise. The group then elects no leader (SchemaRegistryCoordinator,
+ * Lists the URLs that several instances were seen to advertise. The group then elects no leader (SchemaRegistryCoordinator,
  * DUPLICATE_URLS).
  */
 export const listDuplicateUrls = (now: Survey): readonly string[] => {
   const view = getRegistryView(now)
   const joined = view?.identities.known === true ? view.identities.value.map(({ url }) => url) : []
-  const configured = compact(filterNodesByRole(now.members, 'schema-registry').map(getConfiguredUrl))
+  if (!hasFacts(now, 'members')) return unique(listDuplicates(joined))
+  const configured = compact(listNodesWithRole(now, 'schema-registry').map(getConfiguredUrl))
   return unique([joined, configured].flatMap(listDuplicates))
 }
 
@@ -195,7 +199,7 @@ export interface RegistryRestartNeed {
   readonly because: string
 }
 
-/** Returns why this instance needs a restart. Returns null if it needs none, or the platform is about to start it. */
+/** Returns why this instance needs a restart. Returns null if kdr sees no need, or the platform will start it. */
 const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInstance): RegistryRestartNeed | null => {
   const node = instance.member === null ? undefined : findNodeByName(now, instance.member)
   if (node === undefined || !node.state.known || node.state.value === 'pending') return null
@@ -205,8 +209,23 @@ const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInst
     return isStillStarting(now, node)
       ? null
       : { instance, member: node, because: 'the instance runs but does not answer' }
-  const problem = valueOr(findRegistryLeaderProblem(view), null)
-  return problem !== null && isKnownTrue(instance.reads) ? { instance, member: node, because: problem } : null
+  const problem = findRegistryLeaderProblem(view)
+  return problem.known && problem.value !== null && isKnownTrue(instance.reads)
+    ? { instance, member: node, because: problem.value }
+    : null
+}
+
+/** Returns the unread fact without which kdr cannot say that this node needs no restart, or null if there is none. */
+export const findRestartDoubt = (now: Survey, name: string): string | null => {
+  if (!hasFacts(now, 'members', 'registry')) return explainUnread(now, 'members', 'registry').unknown
+  const [node, view] = [findNodeByName(now, name), now.registry.value]
+  if (node === undefined || view === null) return null
+  if (!node.state.known) return node.state.why
+  const instance = view.instances.find(({ member }) => member === name)
+  if (instance === undefined || node.state.value !== 'running') return null
+  if (!instance.reads.known) return instance.reads.why
+  const problem = findRegistryLeaderProblem(view)
+  return !problem.known && view.instances.every(({ reads }) => isKnownTrue(reads)) ? problem.why : null
 }
 
 /**
@@ -254,10 +273,14 @@ export const listLostSince = (now: Survey, saved: readonly SchemaKey[], isNewest
   return listLostSchemas(view, saved).filter((key) => isNewest || !ids.has(toIdKey(key)))
 }
 
-/** Lists the schemas that exist only in the memory of an instance, and that its next restart would lose. */
+/** Lists the schemas that kdr sees only in the memory of an instance, and that its next restart would lose. */
 export const listMemoryOnlySchemas = (view: RegistryView | null): readonly string[] =>
   unique(
-    view?.instances.flatMap(({ held }) => listLostSchemas(view, valueOr(held, []))).map(describeSchemaVersion) ?? [],
+    view === null
+      ? []
+      : listKnownValues(view.instances.map(({ held }) => held))
+          .flatMap((held) => listLostSchemas(view, held))
+          .map(describeSchemaVersion),
   )
 
 /**
@@ -384,7 +407,6 @@ export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisConte
   const { backup, versions } = lostSchemas
   return {
     ...ruleMatches('schema-registry', describe(versions.map(describeSchemaVersion), `${backup} has`), view.stored.by),
-    advice: 'restore them before new schemas take their ids',
-    command: ['recover', 'schema-registry', '--backup', backup],
+    advice: advise`${kdrNext(...toSchemaRestoreCommand(lostSchemas))} restores them; do that before new schemas take their ids`,
   }
 }

@@ -525,6 +525,10 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly mainLayer?: DependencyLayer
   /** Set if this is the reason for the verdict. */
   readonly unfinishedRestore?: UnfinishedRestore
+  /** Set if the backup store has data that the cluster lacks, or if kdr could not compare the two. */
+  readonly storedData?: 'missing' | 'unread'
+  /** Set if the verdict is `unknown` only because of `storedData`. */
+  readonly isStoreVerdict?: true
   /** Set if the disk of a broker is full. */
   readonly fullDisks?: {
     readonly brokers: readonly number[]

@@ -16,6 +16,11 @@ export interface Shortfall {
   readonly accepted: boolean
 }
 
+interface ReportedShortfall extends Shortfall {
+  /** The arguments after `kdr` that bring it back. Omitted if kdr knows no such command. */
+  readonly repair?: readonly string[]
+}
+
 export const shortfall = (
   kind: Shortfall['kind'],
   what: string,
@@ -75,7 +80,7 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
 
 /** What one step adds to the verdict. */
 export interface StepFindings {
-  readonly shortfalls?: readonly Shortfall[]
+  readonly shortfalls?: readonly ReportedShortfall[]
   readonly coverage?: Coverage
   readonly followUps?: readonly FollowUp[]
 }
@@ -92,7 +97,7 @@ export interface RunVerdict {
   readonly cause: 'incomplete' | 'loss-unknown' | 'nothing-to-recover' | SignalName | null
   /** The part of the reason that the outcome, the cause and the other fields do not already give. */
   readonly detail: string | null
-  readonly shortfalls: readonly Shortfall[]
+  readonly shortfalls: readonly ReportedShortfall[]
   readonly coverage: readonly Coverage[]
   /** The work that is left for people. Omitted if there is none. */
   readonly followUps?: readonly FollowUp[]

@@ -18,6 +18,7 @@ import { listStoredObjects, putIfAbsent, readWholeObject } from '../backup/small
 import { compact, sumBy, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { decodeJournalValue } from '../engine/journal-values.ts'
+import { isRunFinal } from '../engine/run-state.ts'
 import { KdrError, onCode } from '../errors.ts'
 import { withChecksum } from '../model/formats/checksum.ts'
 import { isRunOfScenario } from '../model/run-id.ts'
@@ -157,6 +158,20 @@ const selectRecent = (names: readonly string[]): readonly string[] =>
 
 export const listLocalRestoreRecords = (runs: RunStore, where: string | null): readonly RestoreRecord[] =>
   compact(selectRecent(runs.list()).map((run) => toRestoreRecord(readRunSummary(runs, run), where)))
+
+/** Lists the finished restores that have loaded all topics of a backup under their own names. */
+export const listWholeRestores = (runs: RunStore) =>
+  selectRecent(runs.list()).flatMap((run) => {
+    const summary = readRunSummary(runs, run)
+    const [{ started, finished, lines }, options] = [summary, readRestoreOptions(summary)]
+    if (started === null || finished === null || !isRunFinal(finished) || options === null) return []
+    if (options.what === 'metadata' || options.topics.length > 0 || options.topicPrefix !== null) return []
+    return listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
+      cluster: started.cluster,
+      finishedAt: parseInstant(finished.at),
+      report,
+    }))
+  })
 
 const RECORD_FOLDER = 'restored/'
 const PARALLEL_READS = 8

@@ -13,10 +13,12 @@ import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { listWaitingBrokers } from '../judgement/plans/start-order.ts'
+import { hasFacts, listAllPartitions } from '../model/facts.ts'
 import { omitBrokerFlags, omitFlags } from '../model/kdr-command.ts'
-import { isKnownAs, valueOr } from '../model/known.ts'
+import { isKnownAs, valueOrSafeChoice } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
+import type { PartitionRow } from '../model/partitions.ts'
 import { type Diagnosis, findBrokerNode, type Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -65,7 +67,7 @@ export interface RecoveryLoopDeps<State extends DiagnosedState> {
  * Why the loop has ended. These values need an explanation:
  *
  * - `by-hand`: no command repairs what is left.
- * - `decision`: a person must type the command: a rebuild, a failover, or taking a lock.
+ * - `decision`: a person must type the command: a rebuild, a restore of schemas, a failover, or taking a lock.
  * - `no-progress`: the advised recovery has already run on this state.
  * - `run-stopped`: a run lacks an approval, or a person has stopped it.
  * - `dry-run`: kdr has shown the first recovery, and cannot know the state after it.
@@ -107,22 +109,27 @@ const MAX_RUNS = 10
  */
 const SETTLE_MS = { poll: seconds(3), unchanged: seconds(45), total: minutes(10) } as const
 
-const listPartitionRows = ({ partitions }: Survey) => (partitions.known ? [...partitions.value.rows()] : [])
+/** Adds up a number over all partitions. Returns null if they were not read. */
+const sumPartitions = (survey: Survey, count: (row: PartitionRow) => number): number | null =>
+  hasFacts(survey, 'partitions') ? sumBy(listAllPartitions(survey), count) : null
 
-const countMissingReplicas = (survey: Survey): number =>
-  sumBy(listPartitionRows(survey), ({ replicas, isr }) => replicas.length - isr.length)
+const countMissingReplicas = (survey: Survey) =>
+  sumPartitions(survey, ({ replicas, isr }) => replicas.length - isr.length)
 
-const listRunningNodes = ({ members }: Survey): readonly string[] =>
-  valueOr(members, []).flatMap(({ name, state }) => (isKnownAs(state, 'running') ? [name] : []))
+/** Nodes are only reasons to wait or to run again. Without them, the loop ends sooner, as not recovered. */
+const listSeenNodes = ({ members }: Survey): readonly ClusterNode[] => valueOrSafeChoice(members, [])
+
+const listRunningNodes = (survey: Survey): readonly string[] =>
+  listSeenNodes(survey).flatMap(({ name, state }) => (isKnownAs(state, 'running') ? [name] : []))
 
 /** Summarises a state, to recognise it later. Times and restart counts are left out: a failed start is no change. */
 const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
   JSON.stringify([
     diagnosis.incidents.map(({ layer, verdict, brokers }) => [layer, verdict, brokers]),
-    valueOr(survey.members, [])
-      .map(({ name, state }) => `${name} ${valueOr(state, null)}`)
+    listSeenNodes(survey)
+      .map(({ name, state }) => `${name} ${state.known ? state.value : 'unknown'}`)
       .sort(),
-    listPartitionRows(survey).filter(({ leader }) => leader < 0).length,
+    sumPartitions(survey, ({ leader }) => Number(leader < 0)),
   ])
 
 const readFlag = (words: readonly string[], flag: string): string | null =>
@@ -135,6 +142,8 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
   if (openRun?.mayWork && openRun.id !== takeOver) return 'locked'
   // If the operator takes over a run that may still work, follow the diagnosis as if that run were not open.
   const { next } = openRun?.mayWork ? diagnosis : state
+  // Schemas may have been deleted on purpose, so a person must ask for their restore.
+  if (next.length === 0 && verdict === 'schema-registry' && diagnosis.storedData === 'missing') return 'decision'
   if (next.length === 0) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
 
   // `next` is either `runs resume …` or `recover SCENARIO …`. Any other command, and a rebuild, is for a person.
@@ -147,11 +156,12 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
 }
 
 /** Tells whether waiting may help: an election may be under way, or replicas may be catching up by themselves. */
-const maySettle = ({ survey, diagnosis: { verdict }, next, openRun }: DiagnosedState): boolean =>
+const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, next, openRun }: DiagnosedState): boolean =>
   next.length === 0 &&
+  isStoreVerdict !== true &&
   openRun?.mayWork !== true &&
   listRunningNodes(survey).length > 0 &&
-  (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) > 0))
+  (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) !== 0))
 
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
@@ -242,9 +252,9 @@ const listStartedNodes = ({ events }: RecoveryAttempt): readonly string[] => {
  * Lists the nodes that were killed or frozen after a run had started them. The first time that this happens counts as a
  * new failure, so the same recovery may run again.
  */
-const listNodesFailedAgain = ({ members }: Survey, attempts: readonly RecoveryAttempt[]): readonly string[] => {
+const listNodesFailedAgain = (survey: Survey, attempts: readonly RecoveryAttempt[]): readonly string[] => {
   const started = attempts.flatMap(listStartedNodes)
-  return valueOr(members, [])
+  return listSeenNodes(survey)
     .filter((node) => isKnownAs(node.state, 'paused') || (isKnownAs(node.state, 'stopped') && wasKilled(node)))
     .flatMap(({ name }) => (started.includes(name) ? [name] : []))
 }
@@ -267,7 +277,7 @@ const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => 
   const isHandled = (node: ClusterNode) =>
     started.includes(node.name) ||
     (node.roles.join() === 'broker' && postponedBrokers.some((each) => each?.name === node.name))
-  return valueOr(survey.members, [])
+  return listSeenNodes(survey)
     .filter((node) => !running.includes(node.name) && !isBlockedByQuorumNode(node))
     .some((node) => (attempt.request.resume === null ? attempt.running.includes(node.name) : !isHandled(node)))
 }

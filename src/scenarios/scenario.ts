@@ -17,6 +17,7 @@ import {
 } from '../engine/step.ts'
 import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
+import type { StoreComparer } from '../judgement/store-evidence.ts'
 import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
 import type { PlatformKind } from '../model/node.ts'
@@ -154,6 +155,8 @@ export interface ScenarioSources {
   readonly findNewestBackup?: NewestBackupFinder
   /** Finds the newest survey that is saved in the store. */
   readonly findNewestSurvey?: NewestBackupFinder
+  /** Omitted if there is no store. */
+  readonly compareWithStore?: StoreComparer
 }
 
 /** The archives for `kdr show`, which has chosen no backup. Steps that would read one then have no preview. */

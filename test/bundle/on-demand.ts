@@ -32,11 +32,11 @@ export const listLazyPackages = (): readonly string[] => {
 export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'adapters/system/process-mark.ts',
   'backup/create/create-backup.ts',
-  'backup/earlier-topics.ts',
   'backup/read/catalog.ts',
   'backup/shards/shard-files.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
+  'cli/run/store-evidence.ts',
   'steps/checks/assess-loss.ts',
 ]
 

@@ -496,3 +496,20 @@ it('says why it does not restart a registry whose topic is gone', async () => {
   await simulation.clock.sleep(5000)
   expect((await executeRun(deps(simulation))).why).toContain('create an empty one: do not restart the registry')
 })
+
+it.each(['members', 'registry'] as const)(
+  'restarts a dead instance although kdr misses its %s for a while',
+  async (fact) => {
+    const simulation = await openWithSchemas()
+    const broken = await simulation.faults.inject('stop-registry', {}, NO_ABORT)
+    const { deps: usual, events } = composeRun(simulation, { scenario: registryRunbook })
+    let misses = 4
+    const observe: typeof usual.observe = async (...given) => {
+      const now = await usual.observe(...given)
+      const isDecided = events.some((event) => event.type === 'step.settled' && event.step === 'prove-loss')
+      return isDecided && misses-- > 0 ? { ...now, [fact]: unknown('no answer', 'test') } : now
+    }
+    expect(await executeRun({ ...usual, observe })).toMatchObject({ exit: 'ok' })
+    expect(kdr(simulation, 'start', 'stop')).toEqual(broken.map((name) => `start ${name}`))
+  },
+)

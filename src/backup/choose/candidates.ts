@@ -11,7 +11,6 @@ import { joinTruncated } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext, type Message } from '../../model/advice.ts'
-import { isInfrastructureTopic } from '../../model/contents.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../ports/platform.ts'
 import { type Instant, plural } from '../../units.ts'
@@ -24,6 +23,7 @@ import { orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
+import { isUserTopic } from '../resets/states.ts'
 import { readSavedNodes } from '../saved-nodes.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { parseBackupNameTime } from './history.ts'
@@ -343,14 +343,16 @@ const MAX_UNWRITTEN_BACKUPS = 200
 
 /**
  * Drops the newest backups if they have no records. If no backup has records, all are kept. A cluster can come back
- * empty with its old id, and a scheduled backup then saves its empty topics. So only the backups with the id of the
- * cluster that answers now are checked.
+ * empty, and a scheduled backup then saves its empty topics.
  */
-const omitBackupsAfterLoss = async ({ store, criteria, signal }: BackupSearch, own: readonly BackupCandidate[]) => {
+const omitBackupsAfterLoss = async ({ store, signal }: BackupSearch, own: readonly BackupCandidate[]) => {
   for (const [at, candidate] of own.slice(0, MAX_UNWRITTEN_BACKUPS).entries()) {
-    const mayBeAfterLoss = candidate.clusterId === criteria.answering?.id
-    const partitions = mayBeAfterLoss ? (await readOwnManifest(store, candidate, signal))?.partitions : undefined
-    if (partitions?.every(({ topic, end }) => isInfrastructureTopic(topic) || BigInt(end) === 0n) !== true)
+    const manifest = await readOwnManifest(store, candidate, signal)
+    // An incomplete backup may have missed the records.
+    if (
+      manifest?.status !== 'complete' ||
+      manifest.partitions.some(({ topic, end }) => isUserTopic(topic) && end !== '0')
+    )
       return own.slice(at)
   }
   return own
@@ -364,8 +366,12 @@ const hasContainerIdAsHost = (address: string): boolean => /^[0-9a-f]{12}:\d+$/.
  * does not prove that the backup is of another cluster. Any cluster may have used an IP address, so IP addresses count
  * only if the store has a record of this compose project's brokers.
  */
-const areContainerAddresses = async (
-  { store, criteria: { isOnDocker, project }, signal }: BackupSearch,
+export const areContainerAddresses = async (
+  {
+    store,
+    criteria: { isOnDocker, project },
+    signal,
+  }: Pick<BackupSearch, 'store' | 'signal'> & { readonly criteria: Pick<BackupCriteria, 'isOnDocker' | 'project'> },
   addresses: readonly string[],
 ): Promise<boolean> => {
   if (isOnDocker && addresses.every(hasContainerIdAsHost)) return true

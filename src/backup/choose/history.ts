@@ -89,8 +89,7 @@ export interface LatestChoice {
 export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = backups): LatestChoice => {
   const links = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
   const usable = among.filter(({ name }) => links.isUsable(name))
-  // A saved copy is chosen only if there is no other backup.
-  const newest = usable.findLast((one) => !isSavedCopy(one)) ?? usable.at(-1)
+  const newest = usable.findLast((one) => !isSavedCopy(one))
 
   // A merged archive and the last backup in it (the original) restore the same moment. kdr takes the best of such
   // archives, and here it does avoid one in which a verification has found damage.

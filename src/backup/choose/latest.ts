@@ -10,6 +10,7 @@ import { findBackup, requireLatestBackup, scanBackupStore } from '../read/catalo
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { BackupListing } from '../read/links.ts'
 import type { NotRestoredItem } from '../restore/options.ts'
+import { type BackupAfterReset, findBackupAfterReset } from './after-reset.ts'
 import { type BackupCriteria, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
 import { findChainEndCovering, type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
 
@@ -29,6 +30,8 @@ interface LatestRequest {
 export interface LatestBackup extends LatestChoice {
   readonly backup: BackupManifest
   readonly listing: BackupListing
+  /** Set if the newest backup lacks the data from before a reset. If it has no records either, it is not `backup`. */
+  readonly afterReset?: BackupAfterReset
   /** The last backup of each other cluster in the store. */
   readonly otherClusters: readonly string[]
 }
@@ -70,7 +73,9 @@ export const chooseLatest = async (
   const listing = await scanBackupStore(store, signal)
   const id = await chooseCluster(store, listing, request, signal)
   const among = id === undefined ? listing.backups : listClusterHistory(listing.backups, id)
-  const { backup, passedOver } = requireLatestBackup(store.location, listing, among)
+  const { backup: newest, passedOver } = requireLatestBackup(store.location, listing, among)
+  const afterReset = await findBackupAfterReset(store, listing, newest, signal)
+  const backup = afterReset?.hasRecords === false ? afterReset.before : newest
   const { toTime = null } = request
 
   return {
@@ -78,8 +83,9 @@ export const chooseLatest = async (
     // The later backups do not matter if this one already reaches the requested time.
     passedOver: toTime !== null && parseInstant(backup.date) >= toTime ? [] : passedOver,
     listing,
+    ...(afterReset !== null && { afterReset }),
     otherClusters: listPresentClusters(listing.backups)
-      .filter((other) => other !== (id ?? backup.cluster_id))
+      .filter((other) => ![id ?? newest.cluster_id, afterReset?.before.cluster_id].includes(other))
       .flatMap((other) => listing.backups.findLast(({ cluster_id }) => cluster_id === other)?.name ?? []),
   }
 }
@@ -115,3 +121,18 @@ export const describeOtherClusters = ({ backup, otherClusters }: LatestBackup): 
       why: `the store has several clusters, and ${backup.name} is the latest backup of cluster ${backup.cluster_id}`,
     },
   ])
+
+/** Describes a newest backup from after a reset, as an item for the report. */
+export const describeBackupAfterReset = ({ afterReset }: LatestBackup): readonly NotRestoredItem[] => {
+  if (afterReset === undefined) return []
+  const { name, hasRecords, before } = afterReset
+  const cause = `${name} was made after the cluster had lost its data`
+  return [
+    hasRecords
+      ? {
+          what: `the records of ${before.name}`,
+          why: `${cause}; to get that data, name ${before.name} in place of latest`,
+        }
+      : { what: `the empty backup ${name}`, why: `kdr takes ${before.name}, because ${cause}` },
+  ]
+}

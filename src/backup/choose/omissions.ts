@@ -22,8 +22,9 @@ import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
+import { findBackupAfterReset } from './after-reset.ts'
 import { listClusterHistory } from './history.ts'
-import { describeOtherClusters, describePassedOver, type LatestBackup } from './latest.ts'
+import { describeBackupAfterReset, describeOtherClusters, describePassedOver, type LatestBackup } from './latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside, tryReadManifest } from './truncations.ts'
 
 /**
@@ -281,9 +282,10 @@ export const withOmissions = async (
 ): Promise<RestoreOptions> => {
   const restoresPresent = options.what !== 'metadata' && options.toTime === null
   const topics = restoresPresent ? await findOmittedTopics(opened, latest, options, signal) : { lacks: [], notes: [] }
+  const [reset, lacksData] = [describeBackupAfterReset(latest), latest.afterReset?.hasRecords === true]
   const [earlierTopics, otherBackups] = [
-    [...describePassedOver(latest), ...topics.lacks],
-    [...describeOtherClusters(latest), ...topics.notes],
+    [...describePassedOver(latest), ...topics.lacks, ...(lacksData && restoresPresent ? reset : [])],
+    [...describeOtherClusters(latest), ...topics.notes, ...(lacksData ? [] : reset)],
   ].map((items) => (items.length === 0 ? undefined : items))
   return { ...options, ...omitUndefined({ earlierTopics, otherBackups }) }
 }
@@ -299,7 +301,8 @@ export const withRebuildOmissions = async (
 ): Promise<RestoreOptions> => {
   const listing = await scanBackupStore(opened.store, signal)
   const backup = listing.backups.find(({ name }) => name === options.name)
-  return backup === undefined
-    ? options
-    : withOmissions(opened, { backup, listing, passedOver: [], otherClusters: [] }, options, signal)
+  if (backup === undefined) return options
+  const afterReset = await findBackupAfterReset(opened.store, listing, backup, signal)
+  const latest = { backup, listing, passedOver: [], otherClusters: [], ...(afterReset?.hasRecords && { afterReset }) }
+  return withOmissions(opened, latest, options, signal)
 }

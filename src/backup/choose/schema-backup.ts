@@ -7,6 +7,7 @@ import type { Survey } from '../../model/survey.ts'
 import { hours, parseInstant } from '../../units.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
+import type { BackupListing } from '../read/links.ts'
 import { readBackupSchemas } from '../read/saved-schemas.ts'
 import type { OpenedStore } from '../recover/incarnations.ts'
 
@@ -24,14 +25,14 @@ const TOMBSTONE_RETENTION_MS = hours(24)
  * the last day. A schema in one of those older backups counts as lost only if the registry does not know its id.
  */
 export const findSchemaBackup = async (
-  opened: OpenedStore,
+  opened: OpenedStore & { readonly listing?: BackupListing },
   { clusterId, takenAt }: Survey,
   listLost: (saved: readonly SchemaKey[], isNewest: boolean) => readonly SchemaKey[],
   signal: AbortSignal,
 ) => {
   // These are the backups that were the cluster's newest at some time in the last day, oldest first. Saved copies do
   // not count: those are the backups that `kdr recover topic` makes of a topic before it deletes it.
-  const names = (await scanBackupStore(opened.store, signal)).backups
+  const names = (opened.listing ?? (await scanBackupStore(opened.store, signal))).backups
     .filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
     .filter(
       (_, at, { [at + 1]: next }) => next === undefined || takenAt - parseInstant(next.date) < TOMBSTONE_RETENTION_MS,

@@ -3,7 +3,7 @@
 // notice a busy cluster, and then of the metadata and the group offsets.
 import { createHash } from 'node:crypto'
 import { inChunks } from '../../collections.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
 import { type Millis, minutes } from '../../units.ts'
@@ -113,7 +113,8 @@ export const isClusterUnchanged = async (
     logs.add(
       rows.map(({ topic, topicId, partition, leaderEpoch }, at) => {
         const answer = answers[at]
-        const highWatermark = answer === undefined ? -1n : valueOr(answer.offset, -1n)
+        // No log ends at -1, so a partition that stops answering counts as changed.
+        const highWatermark = answer === undefined ? -1n : valueOrSafeChoice(answer.offset, -1n)
         return { topic, topicId, partition, leaderEpoch: answer?.leaderEpoch ?? leaderEpoch, highWatermark }
       }),
     )

@@ -6,7 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice } from '../../model/advice.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { PairPorts } from '../../ports/pair.ts'
@@ -56,7 +56,7 @@ const createPairRound = (pair: ProtectedPair, protection: PairProtection, status
     if (current?.link.route.source !== source.alias || clock.now() - current.readAt >= LINK_REFRESH_MS)
       current = { link: await readMirrorLink(pair.settings, direction, signal), readAt: clock.now() }
     const { link } = current
-    protection.heartbeat = valueOr(await readMirroredHeartbeat(link.target, link.route, signal), null)
+    protection.heartbeat = valueForDisplay(await readMirroredHeartbeat(link.target, link.route, signal), null)
     // Save nothing while one cluster does not answer. It may have the record of a later failover, so kdr cannot be sure
     // which cluster is active.
     if (unansweredClusters[0] !== undefined) throw noBookmarksError(unansweredClusters[0])

@@ -21,7 +21,7 @@ import { BACKUP_NAME_PATTERN, IDENTITY_ENTRY_PATH, MERGED_FILE_PATTERN, PART_SUF
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { listStoredNames, listStoredObjects, readWholeObject } from '../small-objects.ts'
 import { findCorruptBackups, listVerifications } from '../verify/results.ts'
-import { orderBackups } from './chain-ids.ts'
+import { isSavedCopy, orderBackups } from './chain-ids.ts'
 import {
   type BackupDamage,
   type BackupListing,
@@ -270,6 +270,8 @@ const noSuchBackupError = (
 const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => {
   const [first] = damaged
   if (first !== undefined) return `${first.name}: ${first.why}`
+  const [copy] = backups.every(isSavedCopy) ? backups.slice(-1) : []
+  if (copy !== undefined) return `it has only saved copies of single topics, such as ${copy.name}, which you must name`
   return backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup'
 }
 

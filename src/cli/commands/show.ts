@@ -10,7 +10,7 @@ import { withOwnSteps } from '../../engine/own-steps/placement.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand } from '../../model/survey.ts'
@@ -171,7 +171,7 @@ const renderClusterPage = async (invocation: ShowInvocation, world: World, scena
       name: world.name,
       flags: world.flags ?? ['--cluster', world.name],
       platform: describePlatform(world),
-      id: valueOr(survey.clusterId, null),
+      id: valueForDisplay(survey.clusterId, null),
       example: isReal ? 'as it is now' : example.description,
     },
     isKafkaOnly,

@@ -5,7 +5,13 @@
 // time to a file on this machine. Otherwise the next failure would count as the same incident, and inherit its loss.
 import { basename } from 'node:path'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
-import { findIncidentRuns, type IncidentSources, isIncidentOver, readLossSoFar } from '../../engine/incident.ts'
+import {
+  findIncidentRuns,
+  type IncidentSources,
+  involvesLostData,
+  isIncidentOver,
+  readLossSoFar,
+} from '../../engine/incident.ts'
 import { errorMessage } from '../../errors.ts'
 import { formatLostRecords, isLossFound, type Loss } from '../../model/loss.ts'
 import type { TargetIdentity } from '../../model/node.ts'
@@ -34,11 +40,11 @@ export const endIncident = async (
   { target, takenAt }: Survey,
   diagnosis: Diagnosis,
 ): Promise<Loss | null> => {
-  // `false` says that no recovery has just verified the cluster, so the diagnosis itself must find it healthy.
-  if (!isIncidentOver(diagnosis, false)) return null
+  if (diagnosis.verdict !== 'healthy') return null
   const incidentRuns = findIncidentRuns(await readIncidentSources(env, runs, target), target, takenAt)
   const last = incidentRuns.at(-1)
   if (last === undefined) return null
+  if (!isIncidentOver(diagnosis, { isVerified: false, hasLostData: involvesLostData(incidentRuns) })) return null
 
   try {
     const ends = await openIncidentEnds(env)

@@ -10,6 +10,7 @@ import { omitUndefined } from '../../collections.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, hasCode } from '../../errors.ts'
+import type { Survey } from '../../model/survey.ts'
 import {
   loadRunbook,
   NO_SCENARIO_SOURCES,
@@ -28,8 +29,10 @@ import {
 } from '../wiring/backup-store.ts'
 import type { World } from '../wiring/world-type.ts'
 import type { SessionInvocation } from './approval.ts'
+import { compareWithStore } from './evidence.ts'
 import { openLoadSharing } from './load-sharing.ts'
 import { releaseLeasesOfEndedRun } from './release-leases.ts'
+import { noteRestore } from './resets.ts'
 import { createForecastWatch, shareRestoreRecord } from './restore-records.ts'
 import { withClusterTitle } from './scenario.ts'
 import { openRunSession, type RunSession } from './session.ts'
@@ -60,18 +63,19 @@ interface ScenarioRun extends ScenarioSessionOptions {
  * of a broker, so its error fails only that comparison.
  */
 const buildDiskRecoverySources = ({
-  invocation,
-  world: {
-    name: cluster,
-    ports: { clock },
-  },
-  began = clock.now(),
+  invocation: given,
+  world,
+  began = world.ports.clock.now(),
   store,
 }: ScenarioRun): ScenarioSources => {
+  const [cluster, { clock }] = [world.name, world.ports]
+  const invocation = { ...given, options: { ...given.options, ...omitUndefined({ store }) } }
+  const compare = (now: Survey) => compareWithStore(invocation, world, now, invocation.interruption.signal)
   try {
-    const chosen = chooseBackupStore({ ...invocation, options: { ...invocation.options, ...omitUndefined({ store }) } })
+    const chosen = chooseBackupStore(invocation)
     return {
       ...NO_SCENARIO_SOURCES,
+      compareWithStore: compare,
       findNewestBackup: (clusterId, signal) =>
         withStore(chosen, (opened) => findNewestBackedUpLogs(opened, clusterId, { began, now: clock.now() }, signal)),
       findNewestSurvey: (clusterId, signal) =>
@@ -80,7 +84,7 @@ const buildDiskRecoverySources = ({
   } catch (error) {
     return {
       ...NO_SCENARIO_SOURCES,
-      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error) }),
+      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error), compareWithStore: compare }),
     }
   }
 }
@@ -122,6 +126,7 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
     }
     const result = await use(await loadRunbook(entry, sources), { ...world, lock: loadSharing?.lock ?? world.lock })
     await shareRestoreRecord(invocation, backup.store, result.run)
+    await noteRestore({ invocation, world, chosen: chooseStoreByLocation(invocation, backup.store) }, result)
     await releaseLeasesOfEndedRun(invocation, backup.store, result.run)
     return result
   } finally {

@@ -49,6 +49,7 @@ import {
   type SessionInvocation,
   STOP_ON_FAILURE,
 } from './approval.ts'
+import { diagnoseWithStore } from './evidence.ts'
 import { readIncidentSources } from './incident.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
@@ -245,6 +246,7 @@ export const buildRehearsalDeps = <Options>(
   ports: world.ports,
   observe: session.observe,
   diagnose: diagnoseCluster,
+  diagnoseWithStore: (now) => diagnoseWithStore(invocation, world, now, invocation.interruption.signal),
   isDryRun: world.write === null,
   events: session.events,
   interrupt: invocation.interruption,

@@ -1,4 +1,4 @@
-// Compares the Schema Registry with the backups, for `kdr diagnose` and `kdr recover schema-registry --backup`. Every
+// Compares the Schema Registry with the backups, for `kdr recover schema-registry --backup`. Every
 // backup contains an export of the registry's schemas.
 import fs from 'node:fs'
 import { join } from 'node:path'
@@ -25,7 +25,7 @@ const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Pr
  * Finds the backup to compare the registry with, and lists the schemas that the registry has lost since that backup.
  * `survey` is the current state of the cluster.
  */
-export const compareWithBackups = (chosen: ChosenStore, survey: Survey, signal: AbortSignal) =>
+const compareWithBackups = (chosen: ChosenStore, survey: Survey, signal: AbortSignal) =>
   withKeys(chosen, (opened) =>
     findSchemaBackup(opened, survey, (saved, isNewest) => listLostSince(survey, saved, isNewest), signal),
   )

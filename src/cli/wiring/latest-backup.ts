@@ -2,6 +2,7 @@
 // asks the cluster for its id to pick the right one. Otherwise it does not connect.
 import {
   chooseLatest,
+  describeBackupAfterReset,
   describeOtherClusters,
   describePassedOver,
   type TargetCluster,
@@ -40,7 +41,11 @@ export const resolveBackupToRead = async (
       ? identifyCluster(invocation, (name) => kdr('backup', command, name)).catch(onKdrError(signal, () => null))
       : null
   const latest = await chooseLatest(store, { identify }, signal)
-  for (const { why } of [...describeOtherClusters(latest), ...describePassedOver(latest)])
+  for (const { why } of [
+    ...describeOtherClusters(latest),
+    ...describePassedOver(latest),
+    ...describeBackupAfterReset(latest),
+  ])
     printWrapped(invocation.terminal, advise`note: ${why}`)
   return latest.backup.name
 }

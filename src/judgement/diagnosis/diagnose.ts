@@ -32,19 +32,11 @@ import { describeMixedVersions } from '../brokers/versions.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { addFullDisks } from '../full-disks.ts'
 import { describeOperator } from '../operator.ts'
-import { findVanishedTopics } from '../quorum/forgotten-topics.ts'
 import { findQuorumRepair } from '../quorum/repairs.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { describeNodeCauses } from './causes.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
-import {
-  buildDiagnosisFacts,
-  type DiagnosisContext,
-  type DiagnosisFacts,
-  type DiagnosisTableRule,
-  RULE_NOT_APPLICABLE,
-  ruleUnknown,
-} from './rules.ts'
+import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import {
   adviseOnMigration,
@@ -105,26 +97,8 @@ const buildHealthyDiagnosis = (
   }
 }
 
-/**
- * The rule that replaces the quorum's rules for a managed service, which does not show its quorum. If topics that kdr
- * has seen earlier are gone, the metadata may be lost, and the verdict is `unknown`.
- */
-const VANISHED_TOPICS_RULE: DiagnosisTableRule = {
-  layer: 'quorum',
-  verdict: 'at-risk',
-  serves: true,
-  scenario: null,
-  doNot: [],
-  evaluate: ({ survey, context }) => {
-    const vanished = findVanishedTopics(survey, context.earlier ?? [])
-    return vanished === null
-      ? RULE_NOT_APPLICABLE
-      : ruleUnknown(advise`whether this cluster has lost its topics: ${vanished}`)
-  },
-}
-
 const selectRules = (survey: Survey, { rows }: DiagnosisTable): readonly DiagnosisTableRule[] =>
-  isQuorumHidden(survey) ? [...rows.filter(({ layer }) => layer !== 'quorum'), VANISHED_TOPICS_RULE] : rows
+  isQuorumHidden(survey) ? rows.filter(({ layer }) => layer !== 'quorum') : rows
 
 /** Lists what a diagnosis of this cluster cannot cover, because the cluster does not offer it. */
 export const listNotChecked = (survey: Survey): readonly string[] =>

@@ -39,7 +39,6 @@ import {
   skipCheck,
 } from '../findings.ts'
 import { adviseNetworkCheck } from '../plans/stalled-links.ts'
-import type { EarlierTopics } from '../quorum/forgotten-topics.ts'
 import { findUnreadWorkload } from '../survey-views.ts'
 
 /** Whether no broker runs, and kdr has looked at none of their disks. */
@@ -140,8 +139,6 @@ export interface DiagnosisTableRule extends DiagnosisRule {
 export interface DiagnosisContext {
   /** The cluster.id of the last snapshot or of the configuration, if there is one. */
   readonly expectedClusterId?: string | null
-  /** The topics that the cluster had earlier, according to saved surveys and backups. */
-  readonly earlier?: readonly EarlierTopics[]
   /** Schemas of a backup that the registry lacks. */
   readonly lostSchemas?: { readonly backup: string; readonly versions: readonly SchemaKey[] } | undefined
 }

@@ -4,22 +4,30 @@
 // in a cluster that is in use again.
 import { compact } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { toEvidence } from '../../model/evidence.ts'
 import type { Survey, UnfinishedRestore } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { joinTruncated } from '../findings.ts'
+import {
+  failCheck,
+  type GradedOutcome,
+  inconclusiveCheck,
+  joinTruncated,
+  passCheck,
+  unknownCheck,
+} from '../findings.ts'
 import { getRegistryView } from '../schema-registry.ts'
 import { type DiagnosisTableRule, RULE_NOT_APPLICABLE, ruleMatches } from './rules.ts'
 
 /**
- * Returns the topics and groups that show signs of an unfinished restore, or null if there are none. A topic whose
- * retention a restore has left switched off does not count.
+ * Returns the topics and groups that show signs of an unfinished restore, or null if kdr has seen none. That is no
+ * good news yet: see `checkRestoreFinished`. A topic whose retention a restore has left switched off does not count.
  */
 export const findUnfinishedRestore = ({ restoreSigns }: Survey): UnfinishedRestore | null => {
   if (restoreSigns === undefined) return null
 
-  const { loading } = restoreSigns
-  const { topics, groups } = valueOr(restoreSigns.fenced, { topics: [], groups: [] })
+  const { loading, fenced } = restoreSigns
+  if (!fenced.known) return loading.length > 0 ? { loadingTopics: loading, fencedTopics: [], fencedGroups: [] } : null
+  const { topics, groups } = fenced.value
   const hasSigns = loading.length + topics.length + groups.length > 0
   return hasSigns ? { loadingTopics: loading, fencedTopics: topics, fencedGroups: groups } : null
 }
@@ -35,6 +43,20 @@ export const describeUnfinishedRestore = ({ loadingTopics, fencedTopics, fencedG
     fenced !== '' && `its DENY ACLs keep clients out of ${fenced}`,
   ])
   return `a restore has not finished: ${signs.join('; ')}`
+}
+
+/** Grades the signs for `kdr verify`. */
+export const checkRestoreFinished = (survey: Survey): GradedOutcome => {
+  const restore = findUnfinishedRestore(survey)
+  if (restore !== null) return failCheck(describeUnfinishedRestore(restore))
+  const { restoreSigns, partitions } = survey
+  if (restoreSigns === undefined) return unknownCheck(partitions.known ? 'the signs of a restore' : partitions.why)
+  const { fenced } = restoreSigns
+  if (fenced.known)
+    return passCheck(toEvidence(1, 'check'), 'no topic is being loaded, and no DENY ACL of a restore is left')
+  const doubt = `whether a restore has left its DENY ACLs: ${fenced.why}`
+  // Many logins may never read ACLs.
+  return fenced.code === 'timeout' ? unknownCheck(doubt) : inconclusiveCheck(`not known: ${doubt}`)
 }
 
 const describeChoices = (): Message =>

@@ -1,17 +1,15 @@
 // Looks for signs that a quorum has lost its metadata, for the case that the brokers have already restarted and joined
 // it. Brokers and quorum then agree with each other, and applications may have created topics again. So only the
-// brokers' disks, backups, and saved surveys (stored readings of the cluster) show the loss.
+// brokers' disks show the loss, and the backup store, which store-evidence.ts judges.
 //
 // Topics that were deleted on purpose can leave the same traces. So kdr only reports these signs as a doubt, and never
 // refuses a change because of them.
 import { compact, unique } from '../../collections.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
-import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 
@@ -33,12 +31,13 @@ const buildOrphanTest = (now: Survey, served: readonly string[]): ((folder: stri
  * topic, and they cover much of the cluster.
  */
 export const findOrphanedFolders = (now: Survey): string | null => {
-  if (!now.partitions.known) return null
+  // Other rules report that these were not read.
+  if (!hasFacts(now, 'partitions', 'members')) return null
 
   // Probe topics are kdr's own, which it creates and deletes all the time.
   const served = now.partitions.value.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
   const isOrphan = buildOrphanTest(now, served)
-  const brokers = filterNodesByRole(now.members, 'broker')
+  const brokers = listNodesWithRole(now, 'broker')
   const orphansPerBroker = brokers
     .filter(({ state }) => isKnownAs(state, 'running'))
     .map(({ volumes }) => volumes.flatMap(({ partitionFolders = [] }) => partitionFolders))
@@ -55,38 +54,4 @@ export const findOrphanedFolders = (now: Survey): string | null => {
     `the brokers' disks have folders of ${joinTruncated(topics, 3)} that the metadata does not know, ` +
     `such as ${orphansPerBroker[0]?.[0]}. If these topics were deleted or restored, move such folders out of the log directories`
   )
-}
-
-/** The topics that a saved survey or a backup has seen. */
-export interface EarlierTopics {
-  /** Where the topics were seen, for example `survey NAME`. */
-  readonly source: string
-  readonly clusterId: string | null
-  readonly topics: readonly { readonly name: string; readonly id: string | null }[]
-}
-
-/**
- * Describes an earlier state of this cluster of which no topic has survived with its topic id. Returns null if there is
- * none. At least half of the topic names must be gone too, because a restore gives topics new ids but keeps their
- * names.
- */
-export const findVanishedTopics = (
-  { clusterId, partitions }: Survey,
-  earlier: readonly EarlierTopics[],
-): Message | null => {
-  if (!partitions.known || !clusterId.known) return null
-
-  const table = partitions.value
-  for (const { source, topics: all } of earlier.filter((each) => each.clusterId === clusterId.value)) {
-    const topics = all.filter(({ name }) => !isProbeTopic(name))
-    const gone = topics.filter(({ name }) => table.topic(name) === undefined).map(({ name }) => name)
-    const hasSurvivor = topics.some(({ name, id }) => {
-      const current = table.topic(name)
-      return current !== undefined && (id === null || current.id === null || current.id === id)
-    })
-    if (!hasSurvivor && gone.length > 0 && gone.length * 2 >= topics.length)
-      return advise`${source} has ${plural(topics.length, 'topic')}, such as ${gone[0]}.
-          kdr sees none of them with its old id. Count the loss with ${kdr('assess', '--against', 'NAME')} and that name`
-  }
-  return null
 }

@@ -82,8 +82,8 @@ export const schemaRegistryScenario: Scenario = {
   // code that carries them out.
   outline: toOutline(SCHEMA_REGISTRY_STEPS),
   page: async () => (await import('./page.ts')).writeSchemaRegistryPage,
-  steps: async () => {
+  steps: async ({ compareWithStore }) => {
     const { wireSchemaRegistry } = await import('./tasks.ts')
-    return (options) => arrangeTasks(SCHEMA_REGISTRY_STEPS, wireSchemaRegistry(options))
+    return (options) => arrangeTasks(SCHEMA_REGISTRY_STEPS, wireSchemaRegistry(options, compareWithStore))
   },
 }

@@ -9,6 +9,7 @@
 import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import { subtractSchemas } from '../../judgement/schema-registry.ts'
+import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import type { Survey } from '../../model/survey.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
@@ -22,6 +23,7 @@ import {
   loadManifestRecords,
   withSchemasRestored,
 } from '../../steps/registry/assess.ts'
+import { checkBackupSchemas } from '../../steps/registry/compare-backup.ts'
 import { importSchemaManifest, leaveImportMode } from '../../steps/registry/import.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { replaySchemas } from '../../steps/registry/replay.ts'
@@ -36,10 +38,12 @@ import { watchNodes } from '../shared-tasks.ts'
 
 export type SchemaRegistryTasks = ReturnType<typeof wireSchemaRegistry>
 
-export const wireSchemaRegistry = (options: RecoveryOptions) => {
+export const wireSchemaRegistry = (options: RecoveryOptions, compareWithStore?: StoreComparer) => {
+  // A manifest takes the place of the configured backup.
+  const compare = options.schemas === null ? compareWithStore : undefined
   // The first decision finds out what is wrong with the registry, and which schemas it is `expected` to have.
-  const failure = identifyRegistryFailure(options)
-  const schemaLoss = checkSchemaLoss(failure)
+  const failure = identifyRegistryFailure({ ...options, compare })
+  const schemaLoss = checkSchemaLoss(failure, compare !== undefined)
   const replay = replaySchemas({
     id: 'replay-schemas',
     title: 'Write the records of the manifest into the topic',
@@ -62,7 +66,7 @@ export const wireSchemaRegistry = (options: RecoveryOptions) => {
     before: failure.before,
     loss: createLossMeter(disks),
     thresholds,
-    extraChecks: (now: Survey) => checkRegistryHealth(now, listExpected()),
+    extraChecks: (now: Survey) => checkRegistryHealth(now, listExpected(), { hasBackup: compare !== undefined }),
     extraAspects: ['registry', 'schemas'] as const,
   }
   // The problems that the cluster had before the run are recorded, to tell them from those that the run leaves.
@@ -90,6 +94,7 @@ export const wireSchemaRegistry = (options: RecoveryOptions) => {
     waitForRegistry: waitForRegistry('await-registry'),
     leaveImportMode: leaveImportMode(failure, schemaLoss),
 
+    compareWithBackup: compare === undefined ? [] : [checkBackupSchemas(compare)],
     probeRegistry: probeSchemaRegistry(failure.manifest),
     sendCanary: sendCanaryRecords(criteria),
     verify: verifyRecovery({ ...criteria, priorProblems }),

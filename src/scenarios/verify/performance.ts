@@ -9,7 +9,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import type { MetricsReader } from '../../ports/services.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './report.ts'
+import { buildVerifyStep, type VerifyPartReport, type VerifySetup } from './report.ts'
 
 /** The PromQL range for the hour around the same time of last week, which ends half an hour less than 7 days ago. */
 const LAST_WEEK_RANGE = '[1h:5m] offset 167h30m'
@@ -79,7 +79,7 @@ const PROMETHEUS_TIMEOUT_MS = minutes(1)
 
 /** Builds the step that judges the load test and the metrics. `probeFailures` says why the load test could not run. */
 export const verifyPerformance = (
-  options: VerifyOptions,
+  options: VerifySetup,
   metrics: MetricsReader | null,
   measured: LoadTestHolder,
   probeFailures: ProbeFailures,

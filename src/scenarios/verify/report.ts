@@ -12,9 +12,11 @@ import {
 } from '../../judgement/findings.ts'
 import type { GroupLag, LoadTestResult, SpeedThresholds } from '../../judgement/performance.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
+import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { DEFAULT_IGNORED_GROUPS } from '../../model/group-progress.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -23,6 +25,7 @@ import type { LoadTestLimits } from '../../steps/checks/verify-probes.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { RebuildOptions } from '../scenario.ts'
+import { checkData } from './data.ts'
 import type { VerifyPart } from './id.ts'
 
 interface VerifyThresholds extends HealthThresholds, SpeedThresholds {
@@ -157,6 +160,13 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   'log-dirs': kafkaToolCheck('kafka-log-dirs', '--describe'),
   'log-starts': kafkaToolCheck('kafka-get-offsets', '--time', 'earliest'),
   advertised: kafkaToolCheck('kafka-broker-api-versions'),
+  'restore-finished': (input) => [
+    ...describeTopicsCheck('--topics-with-overrides')(input),
+    ...kafkaToolCheck('kafka-acls', '--list')(input),
+  ],
+  'stored-data': describeTopicsCheck(),
+  'orphaned-folders': describeTopicsCheck(),
+  'registry-memory': registryCheck,
   canary: canaryCheck,
   'canary-time': canaryCheck,
   'registry-answers': registryCheck,
@@ -166,7 +176,7 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   'registry-schemas': registryCheck,
   'registry-proof': registryCheck,
   connect: ({ now }) =>
-    (now.connect.known ? (now.connect.value ?? []) : []).map(({ member: node }) =>
+    (valueForDisplay(now.connect, null) ?? []).map(({ member: node }) =>
       formatCurl(`${node.startsWith('http') ? node : `http://${node}:8083`}/connectors?expand=status`),
     ),
   applications: ({ options }) => options.applications.flatMap(({ health }) => health).map(formatCurl),
@@ -226,10 +236,15 @@ export const summarizeChecks = (checks: readonly GradedCheck[]): Message => {
 /** The id of the step that has the report of this part. */
 export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
 
+/** The options of a verification, and its access to the backup store. */
+export interface VerifySetup extends VerifyOptions {
+  readonly compareWithStore?: StoreComparer | undefined
+}
+
 /** Builds the step of one part. It runs `judge`, adds the commands for a check by hand, and journals the report. */
 export const buildVerifyStep = (
   part: VerifyPart,
-  options: VerifyOptions,
+  options: VerifySetup,
   { title, why, budget, judge }: VerifyStepSpec,
 ): Decision<VerifyPartReport> =>
   decide<VerifyPartReport>({
@@ -240,7 +255,10 @@ export const buildVerifyStep = (
     resolve: async (world) => {
       const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = await judge(world)
       const input = { now, commands: world.platform.commands, options }
-      const reported = checks.map((check) => ({
+      const ofData = part === options.parts[0] ? await checkData(world, options.compareWithStore) : []
+      // The checks of the data belong to the system. Another part shows them only if they find something.
+      const shown = ofData.filter(({ result }) => part === 'system' || (result !== 'PASS' && result !== 'NOT_CHECKED'))
+      const reported = [...checks, ...shown].map((check) => ({
         ...check,
         commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input),
       }))
@@ -265,6 +283,7 @@ const ROUTINE_CHECK_IDS: ReadonlySet<string> = new Set([
   'log-dirs',
   'advertised',
   'canary-time',
+  'restore-finished',
   'registry-answers',
   'registry-dependencies',
   'services',

@@ -7,6 +7,7 @@ import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../
 import { type Runbook, type Step, verify } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { computeOverallGrade, describeChecksWithGrade, type GradedCheck } from '../../judgement/findings.ts'
+import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
@@ -40,6 +41,7 @@ export const VERIFY_STEPS = [
 export const buildVerifyRunbook = (
   metrics: MetricsReader | null,
   kafka: KafkaMetadataReader,
+  compareWithStore?: StoreComparer,
 ): Runbook<VerifyOptions> => ({
   id: VERIFY_RUNBOOK_ID,
   title: 'Verify the cluster',
@@ -61,10 +63,11 @@ export const buildVerifyRunbook = (
       measured.load = found
     }
 
+    const setup = { ...options, compareWithStore }
     const judged = {
-      system: verifySystem(options, kafka, probeFailures),
-      application: verifyApplications(options, kafka, problems, probeFailures),
-      performance: verifyPerformance(options, metrics, measured, probeFailures),
+      system: verifySystem(setup, kafka, probeFailures),
+      application: verifyApplications(setup, kafka, problems, probeFailures),
+      performance: verifyPerformance(setup, metrics, measured, probeFailures),
     }
 
     const tasks = {

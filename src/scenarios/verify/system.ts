@@ -9,7 +9,13 @@ import type { Decision } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
-import { failCheck, type HealthCheck, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
+import {
+  failCheck,
+  type HealthCheck,
+  isFailedOrUnknown,
+  joinTruncated,
+  unknownCheck,
+} from '../../judgement/findings.ts'
 import { checkClusterHealth, checkNodeHealth } from '../../judgement/health.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
@@ -17,11 +23,11 @@ import { applySoftDeletes, getRegistryView } from '../../judgement/schema-regist
 import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isManagedService } from '../../model/capabilities.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole } from '../../model/facts.ts'
 import { known, mapKnown, unknown } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
 import { toSchemaKey } from '../../model/schemas/records.ts'
-import { isQuorumHidden, listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { isQuorumHidden, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -37,6 +43,7 @@ import {
   type VerifyChecks,
   type VerifyOptions,
   type VerifyPartReport,
+  type VerifySetup,
 } from './report.ts'
 
 export type KafkaMetadataReader = Pick<KafkaReader, 'metadata' | 'quorum'>
@@ -97,10 +104,11 @@ const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =
 
 /** Fails the canary unless a record passed through every broker, even one that was not live when it was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
-  const untestedBrokers = listSurveyedBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
   // A managed service places the canary's partitions itself, so some brokers may lead none.
-  if (check.id !== 'canary' || check.result !== 'PASS' || untestedBrokers.length === 0 || isManagedService(now))
-    return check
+  if (check.id !== 'canary' || check.result !== 'PASS' || isManagedService(now)) return check
+  if (!hasFacts(now, 'brokers')) return { ...check, ...unknownCheck(explainUnread(now, 'brokers').unknown) }
+  const untestedBrokers = listAllBrokerIds(now).filter((id) => !didCanaryPassBroker(now, id))
+  if (untestedBrokers.length === 0) return check
   return { ...check, ...failCheck(`no canary record came back through ${nameBrokers(untestedBrokers)}`) }
 }
 
@@ -155,7 +163,8 @@ const checkConnectService = (now: Survey, hasPlatform: boolean, expected: readon
   if (now.connect.known) {
     const workers = now.connect.value
     if (workers === null) return skipVerifyCheck('Kafka Connect', 'connect.urls is empty in the configuration')
-    if (workers.length === 0 && filterNodesByRole(now.members, 'connect').length === 0)
+    const hasNoNode = hasFacts(now, 'members') ? listNodesWithRole(now, 'connect').length === 0 : !hasPlatform
+    if (workers.length === 0 && hasNoNode)
       return skipVerifyCheck('Kafka Connect', hasPlatform ? 'the cluster has none' : 'not configured: set connect.urls')
   }
 
@@ -220,7 +229,7 @@ const loadExpectedSchemas = async (
 
 /** Builds the step that judges the system, and records which schemas and connectors the cluster has. */
 export const verifySystem = (
-  options: VerifyOptions,
+  options: VerifySetup,
   kafka: KafkaMetadataReader,
   probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>

@@ -30,7 +30,6 @@ import {
   NO_STOP_WITHOUT_CONTROLLER,
 } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
-import { findVanishedTopics } from '../../judgement/quorum/forgotten-topics.ts'
 import {
   explainForgetfulQuorum,
   findMetadataDoubt,
@@ -156,12 +155,9 @@ const brokerDetachedRule: DiagnosisRule = {
   // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [],
-  evaluate: ({ survey, context }) => {
+  evaluate: ({ survey }) => {
     const whyUnproven = findMetadataDoubt(survey)
     if (whyUnproven !== null) return ruleUnknown(whyUnproven)
-    const vanished = findVanishedTopics(survey, context.earlier ?? [])
-    if (vanished !== null)
-      return ruleUnknown(advise`whether the quorum has lost the metadata of this cluster: ${vanished}`)
 
     const { length: servingCount } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0

@@ -30,9 +30,11 @@ import {
   listUnexpectedSchemas,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
-import { advise, adviseDoctor, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import type { StoreComparer } from '../../judgement/store-evidence.ts'
+import { advise, adviseDoctor, formatKdrCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownAs, listKnownValues, mapKnown, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { isKnownAs, listKnownValues, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import {
   describeSchemaVersion,
   GLOBAL_SUBJECT,
@@ -51,6 +53,7 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, minutes, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
+import { compareBackupSchemas } from './compare-backup.ts'
 import { resolveRecoverableRegistry } from './recoverable.ts'
 
 /** A manifest file that the operator has named. A resumed run checks by the digest that the file has not changed. */
@@ -138,9 +141,9 @@ const uniteSchemaKeys = (lists: readonly (readonly SchemaKey[])[]): readonly Sch
 
 const listSchemasInMemory = ({ instances }: RegistryView) => listKnownValues(instances.map(({ held }) => held))
 
-/** Returns every schema that the registry's topic (`stored`) or the memory of an instance has. */
+/** Returns every schema that the registry's topic (`stored`) or the memory of an instance was seen to have. */
 const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
-  uniteSchemaKeys([valueOr(view.stored, null)?.keys ?? [], ...listSchemasInMemory(view)])
+  uniteSchemaKeys([...listKnownValues([view.stored]).map(({ keys }) => keys), ...listSchemasInMemory(view)])
 
 /** Returns the expected schemas that the topic or an instance lacks, as far as those could be read. */
 const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
@@ -179,15 +182,18 @@ interface RegistryCriteria {
   readonly schemas: SchemaManifestFile | null
   /** Whether the run continues if the registry already works again. It then only verifies it. */
   readonly ifNeeded?: boolean
+  readonly compare?: StoreComparer | undefined
 }
 
 const resolveRegistryIncident = async (
   world: ReadWorld,
   now: Survey,
-  { schemas: file, ifNeeded }: RegistryCriteria,
+  { schemas: file, ifNeeded, compare }: RegistryCriteria,
 ): Promise<StepResolution<RegistryIncident>> => {
   const found = resolveRecoverableRegistry(now, world.diagnose(now))
   if (!('target' in found)) return found
+  // The run keeps the list of the instances' nodes.
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const view = found.target
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
@@ -219,6 +225,14 @@ const resolveRegistryIncident = async (
             there is nothing to recover`,
         nothingToRecover: true,
       }
+    const backup = compare && (await compareBackupSchemas(now, compare))
+    if (backup?.repair)
+      return {
+        blocked: `${backup.text}; kdr restores them only if you ask for it`,
+        hint: formatKdrCommand(backup.repair),
+      }
+    if (backup !== undefined)
+      return { blocked: advise`the schema registry works: ${finding.because}; ${backup.text}`, nothingToRecover: true }
     return {
       blocked: advise`the schema registry works: ${finding.because}; without a manifest, kdr finds nothing to recover`,
       nothingToRecover: true,
@@ -241,7 +255,7 @@ const resolveRegistryIncident = async (
       safe: restorable,
       raw: manifest?.raw != null,
       stale: view.instances
-        .filter(({ held }) => listLostSchemas(view, valueOr(held, [])).length > 0)
+        .filter(({ held }) => held.known && listLostSchemas(view, held.value).length > 0)
         .flatMap(({ member }) => compact(listKnownValues(compact([findNodeByName(now, member ?? '')?.uid])))),
       incomplete: manifest?.raw === null ? manifest.missing : [],
       mode: findOriginalMode(view),
@@ -307,6 +321,7 @@ const mayUseTopic = async ({ backup, clock }: ReadWorld, topic: string): Promise
 const resolveSchemaLoss = async (
   world: ReadWorld,
   { value }: RegistryDecision,
+  hasBackup: boolean,
 ): Promise<StepResolution<SchemaLoss>> => {
   const { safe: restorable, expected, raw: hasRawRecords, stale: staleInstances } = value()
   const view = getRegistryView(await world.survey())
@@ -327,7 +342,13 @@ const resolveSchemaLoss = async (
       return toLoss('import', `${nothingMissing}, but the registry was left in mode IMPORT`)
     const unreserved = mayAppend ? await findUnreservedIds(world, view) : null
     if (unreserved !== null) return toLoss('replay', unreserved)
-    return toLoss('none', expected.length === 0 ? 'not checked: kdr has no earlier list of schemas' : nothingMissing)
+    if (expected.length > 0) return toLoss('none', nothingMissing)
+    return toLoss(
+      'none',
+      hasBackup
+        ? `${view.topic} has no schemas; kdr compares with the backup later`
+        : 'not checked: kdr has no earlier list of schemas',
+    )
   }
 
   const loss = `${view.topic} has lost ${missing.length} of ${expected.length} schemas: ${describeSchemas(missing)}`
@@ -341,12 +362,15 @@ const resolveSchemaLoss = async (
   // An import needs an empty registry, or one that has only what an interrupted import has put there. It also needs
   // Confluent's registry, not Karapace.
   const isEmpty = keys.length === 0 || (isImporting && listUnexpectedSchemas(restorable, keys).length === 0)
-  const canImport = isEmpty && valueOr(view.identities, []).some(({ isKarapace }) => !isKarapace)
+  // A replay works with every registry.
+  const canImport = isEmpty && valueOrSafeChoice(view.identities, []).some(({ isKarapace }) => !isKarapace)
 
   // If kdr may write the topic, it imports only when the manifest has no raw records, and no instance has schemas only
   // in its memory.
   if (mayAppend) return toLoss(!hasRawRecords && canImport && staleInstances.length === 0 ? 'import' : 'replay', loss)
-  if (isEmpty && !valueOr(view.identities, []).some(({ isKarapace }) => isKarapace)) return toLoss('import', loss)
+  // An import is the only way left. If the registry is Karapace after all, it rejects the mode before any schema is sent.
+  if (isEmpty && !valueOrSafeChoice(view.identities, []).some(({ isKarapace }) => isKarapace))
+    return toLoss('import', loss)
 
   return {
     blocked: `${loss}. kdr may not write the topic, and only an empty registry of Confluent accepts an import`,
@@ -354,7 +378,7 @@ const resolveSchemaLoss = async (
   }
 }
 
-export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss> =>
+export const checkSchemaLoss = (incident: RegistryDecision, hasBackup: boolean): Decision<SchemaLoss> =>
   decide<SchemaLoss>({
     id: 'prove-loss',
     title: 'Check whether schemas are lost',
@@ -362,7 +386,7 @@ export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
     migrate: (journalled) => ({ topic: null, ...journalled }),
-    resolve: (world) => resolveSchemaLoss(world, incident),
+    resolve: (world) => resolveSchemaLoss(world, incident, hasBackup),
     summary: ({ because }) => because,
   })
 

@@ -7,7 +7,7 @@ import { joinTruncatedIds } from '../../judgement/findings.ts'
 import { describeRecordCheck } from '../../judgement/registry-health.ts'
 import { createSchemaFinder } from '../../judgement/schema-ids.ts'
 import { listAnsweringUrls } from '../../judgement/schema-registry.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import {
   getSubjectContext,
   qualifyReference,
@@ -165,10 +165,13 @@ export const describeRecordCoverage = ({ schemas }: Survey): Coverage => {
   return { extent: hasSample ? 'sample' : 'nothing', what: 'the schema ids of the records' }
 }
 
-export const listRecordShortfalls = ({ schemas }: Survey) => [
-  ...(valueOr(schemas, null)?.undecodable ?? []).map((what) => shortfall('not-restored', what)),
-  ...(valueOr(schemas, null)?.unread ?? []).map((what) => shortfall('doubt', what)),
-]
+export const listRecordShortfalls = ({ schemas }: Survey) =>
+  schemas.known
+    ? [
+        ...schemas.value.undecodable.map((what) => shortfall('not-restored', what)),
+        ...schemas.value.unread.map((what) => shortfall('doubt', what)),
+      ]
+    : [shortfall('doubt', `schema ids not checked: ${schemas.why}`)]
 
 /**
  * Builds the check for a run that does not recover the registry itself. It works even if no instance answers.

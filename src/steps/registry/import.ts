@@ -13,7 +13,8 @@ import { act, type Decision, type RunbookPart, type Step, type WriteStep } from 
 import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
 import { getRegistryView, listAnsweringUrls, subtractSchemas } from '../../judgement/schema-registry.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { isUnknownBecause, known } from '../../model/known.ts'
 import {
   GLOBAL_SUBJECT,
   getSubjectContext,
@@ -37,8 +38,9 @@ import {
   withSchemasRestored,
 } from './assess.ts'
 
+/** Lists the mode of each instance, with null for one that kdr could not read. */
 const listInstanceModes = (now: Survey): readonly (string | null)[] =>
-  (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
+  (getRegistryView(now)?.instances ?? []).map(({ mode }) => (mode.known ? mode.value : null))
 
 const withMode = (now: Survey, mode: string): Survey =>
   projectRegistry(now, (view) => ({
@@ -130,7 +132,11 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
     guards: [registryDependencyGuard()],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'registry')) return explainUnread(now, 'registry')
       const modes = listInstanceModes(now)
+      // Some registries never tell their mode, so only a timeout is worth another look.
+      if (modes.length > 0 && now.registry.value?.instances.every(({ mode }) => isUnknownBecause(mode, 'timeout')))
+        return { unknown: 'the mode of the registry could not be read' }
       const imported = loss.valueOrNull()?.how === 'import'
       const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
       if (typeof mode !== 'string') return mode

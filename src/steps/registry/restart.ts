@@ -5,6 +5,8 @@
 // A survey is one reading of the cluster's state. In its view of the registry, `stored` has the schemas in the
 // registry's topic, and `identities` has the instances in the registry's group with their advertised URLs. An instance
 // `reads` if it answers read requests, and `held` has the schemas in its memory.
+
+import { unique } from '../../collections.ts'
 import {
   act,
   type ForEachPart,
@@ -25,6 +27,7 @@ import {
 import {
   findDependencyProblem,
   findRegistryLeaderProblem,
+  findRestartDoubt,
   getRegistryView,
   listDuplicateUrls,
   listRegistryRestarts,
@@ -33,11 +36,11 @@ import {
 } from '../../judgement/schema-registry.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownTrue, known, mapKnown, valueOr } from '../../model/known.ts'
+import { isKnownTrue, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
-import { projectNode, projectRegistry } from '../../survey/projection.ts'
+import { PROJECTED_SOURCE, projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
@@ -160,7 +163,7 @@ const findInstance = (view: RegistryView | null, node: string): RegistryInstance
 const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
   const view = getRegistryView(now)
   const node = findNodeByName(now, name)
-  if (node === undefined && revives && view !== null) {
+  if (node === undefined && now.members.known && revives && view !== null) {
     return listSilentUrls(view).length === 0 && view.instances.length > 0
       ? { state: 'done', detail: `${name} was replaced; every instance answers` }
       : { state: 'under-way', detail: `${name} is being replaced` }
@@ -225,7 +228,7 @@ const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): reado
     if (member === undefined || !instance.held.known) return []
     // No instance can read the schemas that the topic itself lacks, so those do not count.
     const unreadCount = subtractSchemas(safe, instance.held.value).length - missingInTopic
-    if (unreadCount === 0 && !stale.includes(valueOr(member.uid, null) ?? '')) return []
+    if (unreadCount === 0 && !stale.some((uid) => !member.uid.known || member.uid.value === uid)) return []
     return [
       { instance, member, isBehind: unreadCount > 0, because: `it must read ${view.topic} from the beginning again` },
     ]
@@ -236,6 +239,20 @@ const listNeededRestarts = (now: Survey, incident: RegistryDecision): readonly R
   const needs = listRegistryRestarts(now)
   return needs.length > 0 ? needs : listStaleMemoryRestarts(now, incident)
 }
+
+/** A prediction cannot be read again, so it raises no doubt. */
+const findDoubt = (now: Survey, name: string): string | null =>
+  now.registry.by === PROJECTED_SOURCE ? null : findRestartDoubt(now, name)
+
+/** Lists the nodes that need a restart, and then those of which kdr cannot tell. */
+const listRestartCandidates = (now: Survey, incident: RegistryDecision): readonly string[] =>
+  unique([
+    ...listNeededRestarts(now, incident).map(({ member }) => member.name),
+    ...(incident.valueOrNull()?.members ?? []).filter((name) => findDoubt(now, name) !== null),
+  ])
+
+/** After a restart, the registry's group rebalances, and does not show its leader. */
+const DOUBT_TIMEOUT_MS = minutes(3)
 
 const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
   act<RegistryRestartTarget>({
@@ -253,14 +270,24 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       noMemoryOnlySchemasGuard(() => incident.value().safe),
     ],
     resolve: async (world) => {
-      const findNeed = async () =>
-        listNeededRestarts(await world.survey(), incident).find(({ member }) => member.name === name)
+      const judge = async () => {
+        const now = await world.survey()
+        const found = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
+        return { need: found, doubt: found === undefined ? findDoubt(now, name) : null }
+      }
+      const judgeWithoutDoubt = () =>
+        poll(world.clock, judge, {
+          until: (found) => found.doubt === null,
+          every: seconds(1),
+          timeout: DOUBT_TIMEOUT_MS,
+        })
       // An instance that serves may need a moment to read what kdr has appended.
-      const need = await poll(world.clock, findNeed, {
-        until: (found) => found?.isBehind !== true,
+      const { need, doubt } = await poll(world.clock, judgeWithoutDoubt, {
+        until: (found) => found.need?.isBehind !== true,
         every: seconds(1),
         attempts: 10,
       })
+      if (doubt !== null) return { unknown: `kdr cannot tell whether ${name} needs a restart: ${doubt}` }
       if (need === undefined) return { nothing: `${name} needs no restart` }
 
       const { member, because } = need
@@ -302,10 +329,10 @@ export const rollRegistryInstances = (id: string, incident: RegistryDecision): F
     sample: () => [buildRestartStep(id, SAMPLE_NAME, incident)],
     readsSurvey: true,
     items: (now) =>
-      listNeededRestarts(now, incident).map(({ member }) => ({
-        key: member.name,
-        title: member.name,
-        parts: [buildRestartStep(id, member.name, incident)],
+      listRestartCandidates(now, incident).map((name) => ({
+        key: name,
+        title: name,
+        parts: [buildRestartStep(id, name, incident)],
       })),
   })
 
@@ -315,7 +342,7 @@ export const checkRegistryServing = (now: Survey): StepProgress => {
   if (view === null) return { state: 'unknown', detail: 'the registry could not be read' }
   const silent = listSilentUrls(view)
   if (silent.length > 0) return { state: 'under-way', detail: `${silent.join(', ')} does not answer yet` }
-  const problem = valueOr(findRegistryLeaderProblem(view), 'the leader of the registry could not be read')
+  const problem = valueOrSafeChoice(findRegistryLeaderProblem(view), 'the leader of the registry could not be read')
   if (problem === null) return { state: 'done', detail: `${view.instances.length} instances answer, one of them leads` }
   return { state: 'under-way', detail: problem }
 }

@@ -40,6 +40,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
+import { noteReset } from '../../run/resets.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
@@ -57,6 +58,10 @@ export const spec = defineCommand({
     '--save [file]': 'save the state of the cluster for a later comparison: to this file, or beside the backups',
     ...STORE_FLAG,
     '--overwrite': 'with --save: replace an existing file',
+    '--accept-reset': {
+      help: 'record in the store that this cluster was emptied or replaced on purpose',
+      conflicts: 'save',
+    },
     ...CLUSTER_FLAGS,
   },
   examples: [
@@ -294,6 +299,23 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
   }
 }
 
+/** Runs `kdr assess --accept-reset`. It changes nothing in the cluster, and deletes no backup. */
+const acceptReset = async (invocation: AssessInvocation): Promise<ExitName> => {
+  const { terminal, interruption } = invocation
+  const chosen = chooseBackupStore(invocation)
+  return withWorld(invocation, 'read', async (world) => {
+    const reset = await noteReset({ invocation, world, chosen }, 'accepted', interruption.signal)
+    const text =
+      reset === null
+        ? `Nothing to accept: ${chosen.where} shows no open reset of ${world.name}.`
+        : `Accepted: kdr no longer expects ${world.name} to have the data of ${reset.source}.`
+    if (terminal.format === 'json')
+      terminal.json({ schema: 'kdr/reset-accepted/1', cluster: world.name, before: reset?.name ?? null })
+    else printWrapped(terminal, text, 'out')
+    return 'ok' as const
+  })
+}
+
 const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, ExitName>> = {
   'nothing lost': 'ok',
   lost: 'lost',
@@ -301,6 +323,7 @@ const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, Exi
 }
 
 export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
+  if (invocation.options.acceptReset) return acceptReset(invocation)
   if (invocation.options.save !== undefined) return runSaveSurvey(invocation)
   const { terminal, interruption, env } = invocation
   const style = await loadTextStyle(terminal)

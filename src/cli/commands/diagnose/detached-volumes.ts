@@ -1,11 +1,13 @@
 // Lists the anonymous Docker volumes that removed containers have left behind, for `kdr diagnose`. They may still hold
 // a node's data. Names and commands are never wrapped, so that they can be copied.
-import { valueOr } from '../../../model/known.ts'
+import { valueForDisplay } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 import { wrapText } from '../../output/text.ts'
 
 export const listDetachedVolumes = ({ members }: Survey) =>
-  valueOr(members, []).flatMap(({ name, detached }) => (detached === undefined ? [] : [{ node: name, ...detached }]))
+  valueForDisplay(members, []).flatMap(({ name, detached }) =>
+    detached === undefined ? [] : [{ node: name, ...detached }],
+  )
 
 /**
  * Formats a block of lines for each node that may have left a volume. `matches` are the volumes that may be the node's.

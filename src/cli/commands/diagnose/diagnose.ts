@@ -6,30 +6,28 @@
 
 import { topicGlobToRegExp } from '../../../backup/topic-selection.ts'
 import { compact, pick } from '../../../collections.ts'
-import { type ExitName, errorMessage } from '../../../errors.ts'
+import type { ExitName } from '../../../errors.ts'
 import { groupBrokersByVersion } from '../../../judgement/brokers/versions.ts'
 import { listNodeCauses } from '../../../judgement/diagnosis/causes.ts'
 import { judgeClients } from '../../../judgement/diagnosis/client-findings.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
-import { listDataNodes } from '../../../judgement/loss/complete-loss.ts'
-import { getRegistryView } from '../../../judgement/schema-registry.ts'
+import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import type { ClientView } from '../../../model/client-view.ts'
 import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../../model/group-progress.ts'
 import { addSelection } from '../../../model/kdr-command.ts'
-import { isKnownAs, known, valueOr } from '../../../model/known.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
+import { valueForDisplay } from '../../../model/known.ts'
+import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
-import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { readClientView } from '../../../survey/client-view.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
 import { CLUSTER_FLAGS, DEPLOYMENT_FLAG, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
-import { type RunHistory, type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
-import { type ChosenStore, findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
+import { diagnoseWithStore, surveyForDiagnosis } from '../../run/evidence.ts'
+import { type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -63,7 +61,7 @@ export const spec = defineCommand({
 
 /** Returns a key that changes only with the verdict, the findings and the run, so that --watch prints only changes. */
 const computeDiagnosisKey = ({
-  diagnosis: { verdict, brokers, incidents },
+  diagnosis: { verdict, brokers, incidents, storedData },
   clients,
   openRun,
   mirror,
@@ -73,6 +71,7 @@ const computeDiagnosisKey = ({
     brokers,
     incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers]),
     clients.findings.map(({ kind, names }) => [kind, names]),
+    storedData,
     openRun?.id,
     openRun?.state,
     mirror?.state,
@@ -81,6 +80,7 @@ const computeDiagnosisKey = ({
 const formatDiagnosisLogLine = (view: DiagnosisView): string => {
   const { diagnosis, clients, verdictFinding, survey, run, command, mirror } = view
   const parts = compact([
+    diagnosis.storedData === 'unread' && UNREAD_STORE_WARNING,
     diagnosis.because,
     ...clients.findings.map(({ kind, text }) => kind !== verdictFinding && text),
     mirror && `mirror: ${mirror.text}`,
@@ -106,7 +106,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     schema: 'kdr/diagnosis/1',
     takenAt: formatInstant(survey.takenAt),
     cluster,
-    clusterId: valueOr(survey.clusterId, null),
+    clusterId: valueForDisplay(survey.clusterId, null),
     platform: survey.target.platform,
     verdict,
     brokers,
@@ -123,6 +123,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     nodes: listIdentifiedNodes(survey),
     left: listLeftChanges(survey),
     unfinishedRestore: findUnfinishedRestore(survey),
+    storedData: diagnosis.storedData ?? null,
     fullDisks: diagnosis.fullDisks ?? null,
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {
@@ -163,79 +164,6 @@ const computeSurveyTimeout = (usual: Millis): Millis =>
 const WATCH_INTERVAL_MS: Millis = seconds(5)
 
 /**
- * How long kdr waits for the store. The shorter time `slow` applies if reading the shared runs from it has already
- * timed out.
- */
-const STORE_TIMEOUT_MS = { usual: seconds(3), slow: seconds(1) } as const
-
-/** Finds the schemas that the backups have and the registry lacks. Returns undefined if kdr cannot compare them. */
-const findLostSchemas = async (chosen: ChosenStore, survey: Survey, signal: AbortSignal) => {
-  if (getRegistryView(survey)?.stored.known !== true) return undefined
-  const { compareWithBackups } = await import('../../wiring/backup-schemas.ts')
-  return raceAbort(compareWithBackups(chosen, survey, signal), signal)
-}
-
-/**
- * Diagnoses the cluster, and compares one that looks healthy with the backup store, because a cluster that has lost
- * everything looks like a new one. If the store cannot be read, the verdict stays, and the diagnosis says what kdr
- * could not see.
- */
-const diagnoseWithStore = async (
-  world: World,
-  invocation: Invocation,
-  survey: Survey,
-  history: Promise<RunHistory>,
-  signal: AbortSignal,
-): Promise<Diagnosis> => {
-  const diagnosis = diagnoseCluster(survey)
-  const problem = world.ports.platform.listener?.current()?.problem
-  // The platform, such as Strimzi, may supply the Kafka listener and the login. If kdr certainly cannot connect with
-  // them (exit `usage`), report that as the cause, instead of whichever fact the diagnosis missed first.
-  if (diagnosis.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known)
-    return { ...diagnosis, brokers: [], because: problem.message, instead: problem.hint ?? diagnosis.instead }
-  if (diagnosis.verdict !== 'healthy' && diagnosis.verdict !== 'schema-registry') return diagnosis
-
-  try {
-    const chosen = findBackupStore(invocation)
-    if (chosen === null) return diagnosis
-    const { readEarlierTopics } = await import('../../../backup/earlier-topics.ts')
-    const { clock } = world.ports
-    const [usualDeadline, shortDeadline] = [
-      clock.deadline(STORE_TIMEOUT_MS.usual, signal),
-      clock.deadline(STORE_TIMEOUT_MS.slow, signal),
-    ]
-    const readingTopics = withStore(withoutOutageWait(chosen), (store) =>
-      readEarlierTopics(store, world.name, survey, usualDeadline),
-    )
-
-    // Opening a large or encrypted backup may need the time of --timeout.
-    const schemasDeadline = clock.deadline(invocation.globals.timeout ?? STORE_TIMEOUT_MS.usual, signal)
-    const comparingSchemas = findLostSchemas(withoutOutageWait(chosen), survey, schemasDeadline).catch(errorMessage)
-
-    // After the short deadline, give up if the store has already failed to deliver the shared runs. Otherwise wait
-    // until the usual deadline.
-    const earlier = await raceAbort(readingTopics, shortDeadline).catch(async (error: unknown) => {
-      if ((await history).views.some(({ problem }) => problem !== null)) throw error
-      return raceAbort(readingTopics, usualDeadline)
-    })
-
-    // A string is the error message of a comparison that has failed.
-    const lostSchemas = await comparingSchemas
-    if (typeof lostSchemas !== 'string') return diagnoseCluster(survey, { earlier, lostSchemas })
-
-    const withoutSchemas = diagnoseCluster(survey, { earlier })
-    return {
-      ...withoutSchemas,
-      notSeen: [...withoutSchemas.notSeen, `whether the registry has the schemas of the backups: ${lostSchemas}`],
-    }
-  } catch (error) {
-    signal.throwIfAborted()
-    const unanswered = `whether saved states have topics that the cluster lacks: ${errorMessage(error)}`
-    return { ...diagnosis, notSeen: [...diagnosis.notSeen, unanswered] }
-  }
-}
-
-/**
  * The timeout for reading the cluster's lock. It is short, so that a platform that does not answer causes no further
  * delay.
  */
@@ -257,21 +185,6 @@ const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal
       : null
     return diagnoseMirror(pair, glance, { cluster: world.name, diagnosis, survey }, backedUpAt)
   }
-}
-
-const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
-
-/**
- * Surveys the cluster. If no node is running on Kubernetes, it also lists the unused volumes, which may be all that is
- * left of the cluster.
- */
-const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal): Promise<Survey> => {
-  const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
-  const { rebuild } = ports.platform
-  const isGone = survey.members.known && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
-  if (!isGone || rebuild?.saved === undefined) return survey
-  const volumes = await rebuild.unusedVolumes(ports.clock.deadline(VOLUMES_TIMEOUT_MS, signal)).catch(() => null)
-  return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }
 }
 
 /** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */
@@ -301,9 +214,7 @@ export const diagnoseOnce = async (
   previous?: ClientView,
 ): Promise<DiagnosisView> => {
   const [surveying, readingHistory] = [surveyForDiagnosis(world, signal), runs.read()]
-  const diagnosing = surveying.then((takenSurvey) =>
-    diagnoseWithStore(world, invocation, takenSurvey, readingHistory, signal),
-  )
+  const diagnosing = surveying.then((takenSurvey) => diagnoseWithStore(invocation, world, takenSurvey, signal))
   const [survey, clientView, ofServers, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
     surveying,
     observeClients(world, surveying, diagnosing, previous, signal),

@@ -10,7 +10,7 @@ import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
-import { valueOr } from '../../../model/known.ts'
+import { valueForDisplay } from '../../../model/known.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
@@ -60,7 +60,7 @@ export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock
     return withStore(withoutOutageWait(chosen), async (store) => {
       const listing = await scanBackupStore(store, deadline)
       const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
-      const id = ids.length === 1 ? ids[0] : valueOr(survey.clusterId, undefined)
+      const id = ids.length === 1 ? ids[0] : valueForDisplay(survey.clusterId, undefined)
       const { whole } = await findNewestWholeBackup(store, listRestorableBackups(listing, id ?? ''), deadline)
       return whole === null ? null : parseInstant(whole.date)
     })
@@ -153,7 +153,7 @@ export const diagnoseMirror = (
     target: reading.target,
     state,
     text,
-    lag: valueOr(reading.lag, null),
+    lag: valueForDisplay(reading.lag, null),
     advice: adviseOnMirror(state, reading, cluster),
     choices: canFailOver && isClusterDown(diagnosis, survey) ? listChoices(reading, diagnosis, backedUpAt) : [],
   }

@@ -1,6 +1,6 @@
 // Describes each node for kdr diagnose: its roles, id, listeners and data folders, and where kdr has learnt them.
 import { compact, groupBy } from '../../../collections.ts'
-import { valueOr } from '../../../model/known.ts'
+import { valueForDisplay } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 
 /**
@@ -8,12 +8,12 @@ import type { Survey } from '../../../model/survey.ts'
  * applications, are left out.
  */
 export const listIdentifiedNodes = ({ members }: Survey) =>
-  valueOr(members, []).flatMap(({ name, roles, id, addresses, volumes, identification }) => {
+  valueForDisplay(members, []).flatMap(({ name, roles, id, addresses, volumes, identification }) => {
     if (!identification?.sources.roles && !identification?.doubt) return []
     return {
       name,
       roles,
-      id: valueOr(id, null),
+      id: valueForDisplay(id, null),
       // On Kubernetes, one listener has several DNS names. Show only the first.
       listeners: [...groupBy(addresses, (address) => address.replace(/\..*:/, ':')).values()].flatMap((same) =>
         same.slice(0, 1),

@@ -7,6 +7,7 @@ import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
+import { adviseOnUnreadStore, UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { findDoubtfulRoles } from '../../../judgement/unknown-roles.ts'
 import {
   advise,
@@ -111,6 +112,7 @@ const summarizeCaveats = ({ diagnosis, survey, unreadRuns = [] }: DiagnosisView)
   const [firstUnseen, ...more] = notSeen
   const unchecked = listNotChecked(survey).map(getFirstClause).join(', ')
   if (firstUnseen === undefined) return unchecked === '' ? null : ['', `not checked: ${unchecked}`]
+  if (diagnosis.storedData === 'unread') return ['Unknown:', [firstUnseen, ...more.map(getFirstClause)].join('; ')]
   // A single caveat gets its whole first sentence. Of several, there is room only for their first clauses.
   const caveats =
     more.length === 0 && unchecked === '' ? firstUnseen.split('. ').slice(0, 1) : notSeen.map(getFirstClause)
@@ -124,13 +126,16 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
   const isMirrorImpact = mirror !== null && diagnosis.verdict === 'healthy' && !verbose
   // If the impact is a finding about clients, leave it out here, because those findings get their own lines.
   const isFindingImpact = view.impact.isClientFinding === true
+  // Partitions with all their replicas are no good news if their data may be gone.
+  const hasImpact = !isMirrorImpact && !isFindingImpact && diagnosis.isStoreVerdict !== true
   const caveats = view.serverDiagnosis.verdict === 'healthy' && !verbose ? summarizeCaveats(view) : null
 
   return compact<ScreenEntry>([
+    diagnosis.storedData === 'unread' && ['Warning:', UNREAD_STORE_WARNING],
     ['Cluster:', formatClusterLabel(view, verbose ? Number.POSITIVE_INFINITY : width)],
     ['Verdict:', formatVerdict(diagnosis, survey)],
     ['', diagnosis.because],
-    caveats ?? (!isMirrorImpact && !isFindingImpact && ['Impact:', formatImpact(view)]),
+    caveats ?? (hasImpact && ['Impact:', formatImpact(view)]),
     ...listFullDiskEntries(diagnosis),
     ...listOtherFailures(view),
     mirror !== null && ['Mirror:', mirror.text],
@@ -214,6 +219,7 @@ const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, w
 /** Returns the last line for a cluster whose servers need no repair. */
 const describeNextForClients = ({ diagnosis, clients }: DiagnosisView): Message => {
   if (diagnosis.instead !== null) return advise`do the above, then run ${kdr('diagnose')}`
+  if (diagnosis.storedData === 'unread') return adviseOnUnreadStore()
   const state = clients.findings.length === 0 ? 'nothing to repair' : 'see Clients above'
   return advise`${state}. To check the applications: ${kdr('verify', 'application')}`
 }
@@ -307,7 +313,8 @@ export const formatDiagnosis = (
 
   // If the cluster is healthy and there is nothing else to tell, each entry gets only one row.
   const unseen = [...(view.unreadRuns ?? []), ...view.clients.notSeen]
-  const isQuiet = verdict === 'healthy' && view.run === null && unseen.length === 0
+  const isQuiet =
+    verdict === 'healthy' && view.run === null && unseen.length === 0 && view.diagnosis.storedData === undefined
   const rows = isQuiet ? storyEntries.length : SCREEN_ROWS - countAllRows(ending)
   const texts = storyEntries.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)

@@ -11,7 +11,7 @@ import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
 import type { ReadinessFacts } from '../../../judgement/readiness/check.ts'
 import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
 import type { GroupProgress } from '../../../model/contents.ts'
-import { type Known, valueOr } from '../../../model/known.ts'
+import { type Known, valueForDisplay } from '../../../model/known.ts'
 import { getEffectiveMinIsr } from '../../../model/partitions.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { minutes } from '../../../units.ts'
@@ -99,7 +99,7 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
   // Returns a list with one sample, or an empty list if the value is not known.
   const toSamples = (value: number | null | undefined, labels: GaugeSample['labels'] = {}): readonly GaugeSample[] =>
     value === null || value === undefined ? [] : [{ labels: { cluster, ...labels }, value }]
-  const brokers = valueOr(survey.brokers, [])
+  const brokers = valueForDisplay(survey.brokers, [])
   const status = brokers.map(({ id }) => ({ broker: String(id), ...getBrokerStatus(survey, id) }))
   const partitions = countPartitionStates(facts)
   const dirs = brokers.flatMap(({ id, logDirs }) =>

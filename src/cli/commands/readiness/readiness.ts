@@ -29,7 +29,7 @@ import {
   summarizeReadiness,
 } from '../../../judgement/readiness/readiness.ts'
 import { advise, kdr, type Spelt, spellCommands } from '../../../model/advice.ts'
-import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
+import { type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { isRunOfScenario } from '../../../model/run-id.ts'
 import { STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -155,7 +155,8 @@ export const readDrillFacts = async (
       lastDrilledAt.set(started.scenario, parseInstant(finished.at))
   }
 
-  for (const { scenario, at } of valueOr(stored, []))
+  // Without the stored results, a drill can only look older than it is.
+  for (const { scenario, at } of valueOrSafeChoice(stored, []))
     lastDrilledAt.set(scenario, Math.max(at, lastDrilledAt.get(scenario) ?? 0))
   const drills: readonly DrillFacts[] = SCENARIOS_BY_RTO.map(({ id }) => ({
     scenario: id,

@@ -9,6 +9,7 @@ import { NOTHING_CHANGED_EXITS } from '../../../engine/outcome.ts'
 import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
+import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
@@ -150,8 +151,14 @@ const END_TEXTS: Readonly<Record<RecoveryEnd, string>> = {
 const hasClientFindings = ({ end, state }: RecoveryLoopResult<ViewedState>): boolean =>
   end === 'healthy' && state.view.clients.findings.length > 0
 
-const describeEnd = (result: RecoveryLoopResult<ViewedState>): string =>
-  hasClientFindings(result) ? 'The servers are healthy, but some clients may not work' : END_TEXTS[result.end]
+const describeEnd = (result: RecoveryLoopResult<ViewedState>): string => {
+  const { storedData, isStoreVerdict } = result.state.diagnosis
+  if (result.end === 'unknown' && isStoreVerdict)
+    return `NOT RECOVERED: ${storedData === 'unread' ? UNREAD_STORE_WARNING : 'the cluster may have lost its data'}`
+  if (result.end === 'healthy' && storedData === 'unread')
+    return 'The servers are healthy, but kdr could not compare them with the backup store'
+  return hasClientFindings(result) ? 'The servers are healthy, but some clients may not work' : END_TEXTS[result.end]
+}
 
 const findRunStart = ({ events }: RecoveryAttempt) => events.find((event) => event.type === 'run.started') ?? null
 
@@ -196,13 +203,18 @@ const printEnding = (
     else if (hasAdvisedOnFullDisks(finished, state))
       print('Next: follow the advice above; the full disks still need room')
     else printLines(terminal, formatRunNext(finished, findRunStart(lastAttempt), terminal))
-  else if (lastAttempt === undefined || hasClientFindings(result) || (end !== 'healthy' && end !== 'dry-run'))
+  else if (
+    lastAttempt === undefined ||
+    hasClientFindings(result) ||
+    (end === 'healthy' && state.diagnosis.storedData === 'unread') ||
+    (end !== 'healthy' && end !== 'dry-run')
+  )
     printLines(terminal, formatDiagnosis(state.view, style, terminal))
 }
 
-const formatLoopJunit = ({ end, exit, attempts }: RecoveryLoopResult<ViewedState>): string =>
+const formatLoopJunit = (result: RecoveryLoopResult<ViewedState>): string =>
   formatJunitXml('recover', [
-    ...attempts.flatMap(({ events }) => {
+    ...result.attempts.flatMap(({ events }) => {
       const report = createJunitReport()
       for (const event of events) report.sink(event)
       return report.listCases()
@@ -211,8 +223,8 @@ const formatLoopJunit = ({ end, exit, attempts }: RecoveryLoopResult<ViewedState
       name: 'recover',
       group: 'recover',
       seconds: 0,
-      result: exit === 'ok' ? 'passed' : 'failure',
-      message: `${END_TEXTS[end]}; ${EXIT_CODES[exit].means}`,
+      result: result.exit === 'ok' ? 'passed' : 'failure',
+      message: `${describeEnd(result)}; ${EXIT_CODES[result.exit].means}`,
     },
   ])
 

@@ -13,13 +13,13 @@ import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../../report/history.ts'
 import { formatStepPosition } from '../../../report/numbered-steps.ts'
-import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
+import { diagnoseWithStore } from '../../run/evidence.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
@@ -83,16 +83,23 @@ const readClusterState = async (
     const pair = isPairRunKind(started.scenario) ? await selectPair(ofRun, started.cluster) : null
     const target = pair?.[started.scenario === 'failback' ? 'primary' : 'standby'].cluster
 
-    return await withWorld(target === undefined ? ofRun : withClusterName(ofRun, target), 'read', async (world) => {
+    const ofCluster = target === undefined ? ofRun : withClusterName(ofRun, target)
+
+    return await withWorld(ofCluster, 'read', async (world) => {
       const survey = await world.observe(
-        [...STANDARD_ASPECTS, 'restore-signs'],
+        [...STANDARD_ASPECTS, 'quick-schemas', 'restore-signs'],
         null,
         world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
       )
       if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
 
-      const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
+      const { verdict, because, next, instead, doNot } = await diagnoseWithStore(
+        ofCluster,
+        world,
+        survey,
+        invocation.interruption.signal,
+      )
       // JSON keeps the stable name of the failure, such as `zookeeper`. The screen uses the word that fits this
       // cluster.
       const name = invocation.terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)

@@ -8,7 +8,7 @@ import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { explainUnreachable } from '../../../judgement/diagnosis/unreachable.ts'
 import { kdr } from '../../../model/advice.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
-import { valueOr } from '../../../model/known.ts'
+import { valueForDisplay } from '../../../model/known.ts'
 import type { SchemaManifest } from '../../../model/schema-registry.ts'
 import { seconds } from '../../../units.ts'
 import { CLUSTER_FLAGS } from '../../flags.ts'
@@ -53,7 +53,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       )
 
     const { exportSchemas } = await import('../../../survey/export-schemas.ts')
-    const clusterId = valueOr(survey.clusterId, null)
+    const clusterId = valueForDisplay(survey.clusterId, null)
     const manifest = await exportSchemas(
       world.ports,
       view,

@@ -20,6 +20,7 @@ import { advise, kdr, kdrNext, spellCommands } from '../../../model/advice.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
+import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
@@ -42,6 +43,7 @@ import { combineSinks } from '../../output/renderers.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
+import { compareWithStore } from '../../run/evidence.ts'
 import { endIncident } from '../../run/incident.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
@@ -281,8 +283,15 @@ const runVerification = async (
     else if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
   }
 
+  let diagnosed = null as { readonly survey: Survey; readonly diagnosis: Diagnosis } | null
+  const compare = async (survey: Survey) => {
+    const store = await compareWithStore(invocation, world, survey, signal)
+    diagnosed = { survey, diagnosis: diagnoseCluster(survey, { store }) }
+    return store
+  }
+
   const deps: RunDeps<VerifyOptions> = {
-    scenario: buildVerifyRunbook(metrics, world.ports.kafka),
+    scenario: buildVerifyRunbook(metrics, world.ports.kafka, compare),
     options,
     ports: world.ports,
     observe: world.observe,
@@ -306,7 +315,7 @@ const runVerification = async (
     pace: { poll: seconds(0.5), heartbeat: seconds(15) },
     timeout: world.timeout,
   }
-  return { result: await executeRun(deps), parts }
+  return { result: await executeRun(deps), parts, diagnosed }
 }
 
 const WATCH_INTERVAL_MS: Millis = seconds(60)
@@ -340,7 +349,11 @@ const createVerifier = async (
   const style = await loadTextStyle(terminal)
   return async (signal) => {
     const busy = openBusyLine(terminal, style)
-    const { result, parts: reports } = await runVerification(invocation, {
+    const {
+      result,
+      parts: reports,
+      diagnosed,
+    } = await runVerification(invocation, {
       world,
       localState,
       metrics,
@@ -363,8 +376,8 @@ const createVerifier = async (
     if (junitFile !== undefined)
       writeJunit(junitFile, terminal.redact(toVerificationJunit(spellCommands(reports, terminal.selection))))
     // A cluster that has passed may end the incident which earlier recoveries have left open.
-    if (exit === 'ok' && result.survey !== null)
-      await endIncident(invocation, localState.store, result.survey, diagnoseCluster(result.survey))
+    if (exit === 'ok' && diagnosed !== null)
+      await endIncident(invocation, localState.store, diagnosed.survey, diagnosed.diagnosis)
     if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, reports))
 
     const next = (result.survey && explainUnreachable(result.survey))?.advice ?? kdr('diagnose')

@@ -59,26 +59,3 @@ describe('partition folders that the metadata does not list', () => {
     expect(verdictOf(withDisks(withTopics('kraft', 'orders'), folders, folders, folders))).toBe('healthy')
   })
 })
-
-describe("the topics in an earlier snapshot of the cluster's state", () => {
-  const judge = (now: Survey, ids: Record<string, string>, clusterId = valueOr(now.clusterId, null)) => {
-    const topics = Object.entries(ids).map(([name, id]) => ({ name, id }))
-    return diagnoseCluster(now, { earlier: [{ source: 'survey s1', clusterId, topics }] })
-  }
-
-  it.each([[[]], [['offsets']]])(
-    'make the diagnosis unknown if none of them still exists, and the cluster now has the topics %j',
-    (names) => {
-      expect(judge(withTopics('kraft', ...names), { offsets: 'old', orders: 'older' })).toMatchObject({
-        verdict: 'unknown',
-        because: expect.stringContaining('survey s1 has 2 topics, such as'),
-      })
-    },
-  )
-
-  it('do not affect the diagnosis if they belong to another cluster, or were restored or deliberately deleted', () => {
-    expect(judge(withTopics('kraft'), { orders: 'old' }, 'another cluster').verdict).toBe('healthy')
-    expect(judge(withTopics('kraft', 'orders'), { orders: 'old' }).verdict).toBe('healthy')
-    expect(judge(withTopics('kraft', 'offsets'), { offsets: 'new offsets', a: 'a', b: 'b' }).verdict).toBe('healthy')
-  })
-})

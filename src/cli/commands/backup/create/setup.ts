@@ -23,6 +23,7 @@ import type { Invocation } from '../../../invocation.ts'
 import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { isJobWorker, openTransferLine, type TransferLine, throttleProgress } from '../../../output/progress.ts'
 import { formatLabelledValues, formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
+import { noteBackup } from '../../../run/resets.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
@@ -312,13 +313,16 @@ export const withBackupSetup = async (
       store,
       clock,
     }
-    return await work({
+    const exit = await work({
       where: chosen.where,
       options,
       ports,
       line,
       onEvent: createBackupEventPrinter(invocation, line, () => clock.now()),
     })
+    line.close()
+    if (options.topics.length === 0) await noteBackup({ invocation, world, chosen })
+    return exit
   } finally {
     line.close()
     await Promise.allSettled([store.close(), world.close()])

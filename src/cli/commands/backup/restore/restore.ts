@@ -8,7 +8,7 @@
 // does everything else.
 import { isDeepStrictEqual } from 'node:util'
 import { withEarlierChain } from '../../../../backup/choose/earlier-chain.ts'
-import { chooseLatest, type LatestBackup } from '../../../../backup/choose/latest.ts'
+import { chooseLatest, describeBackupAfterReset, type LatestBackup } from '../../../../backup/choose/latest.ts'
 import { withOmissions } from '../../../../backup/choose/omissions.ts'
 import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../../../backup/read/catalog.ts'
@@ -42,6 +42,7 @@ import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { openLoadSharing } from '../../../run/load-sharing.ts'
 import { releaseLeasesOfEndedRun } from '../../../run/release-leases.ts'
+import { noteRestore } from '../../../run/resets.ts'
 import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
 import {
   buildRehearsalDeps,
@@ -312,6 +313,7 @@ const coordinateRestore = async (
     const result = await work({ ...opened, scenario: forecast.watch(opened.scenario) })
     await opened.settlePods()
     await shareRestoreRecord(invocation, options.store, result.run)
+    if (options.topicPrefix === null) await noteRestore({ invocation, world: opened.world, chosen }, result)
     await releaseLeasesOfEndedRun(invocation, options.store, result.run)
     return opened.session.finish(result)
   } finally {
@@ -448,6 +450,8 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const name = takesLatest
     ? (latest?.backup.name ?? 'latest')
     : await withStore(chosen, (store) => resolveExistingBackup(store, backupArgument, interruption.signal))
+  for (const { why } of latest === null ? [] : describeBackupAfterReset(latest))
+    printWrapped(invocation.terminal, advise`note: ${why}`)
   const damage = await withStore(chosen, (store) => describeKnownDamage(store, name, interruption.signal))
   if (damage !== null) printWrapped(invocation.terminal, `note: ${damage}`)
 

@@ -1,0 +1,107 @@
+// Reads what the backup store shows about a cluster. Whatever fails or takes too long becomes an unknown value.
+import { findSchemaBackup } from '../../backup/choose/schema-backup.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { readHasUserRecords } from '../../backup/resets/records.ts'
+import { compact } from '../../collections.ts'
+import { listLostSince } from '../../judgement/schema-registry.ts'
+import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
+import { hasFacts } from '../../model/facts.ts'
+import { type Known, known, unknownAfter, unknownBecause } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { KafkaReader } from '../../ports/kafka.ts'
+import type { Millis } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseBackupStore, loadDecryptionKeys, openBackupStore, withoutOutageWait } from '../wiring/backup-store.ts'
+import type { World } from '../wiring/world-type.ts'
+import { compareTopics } from './resets.ts'
+
+const SOURCE = 'backup store'
+
+/** Without access to ZooKeeper, a survey does not trust the brokers' topics. They are good enough for this comparison. */
+const readClusterTopics = async (kafka: KafkaReader, survey: Survey, signal: AbortSignal) =>
+  hasFacts(survey, 'clusterId', 'partitions', 'brokers')
+    ? {
+        clusterId: survey.clusterId.value,
+        partitions: survey.partitions.value,
+        brokers: survey.brokers.value,
+        complete: known(true, survey.partitions.by),
+      }
+    : kafka.metadata(signal)
+
+/** Compares the cluster with the configured store. Throws only if `signal` aborts. */
+export const readStoreEvidence = async (
+  { invocation, world }: { readonly invocation: Invocation; readonly world: World },
+  survey: Survey,
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<StoreEvidence> => {
+  const { clock, kafka } = world.ports
+  const deadline = clock.deadline(timeout, signal)
+  const toUnknown = (error: unknown): Known<never> => {
+    signal.throwIfAborted()
+    return unknownAfter(error, SOURCE)
+  }
+
+  const seen = await readClusterTopics(kafka, survey, deadline).then((view) => known(view, 'Metadata'), toUnknown)
+  if (!seen.known) return { topics: seen, lostSchemas: seen, hasUserRecords: seen }
+  const { partitions, brokers, complete } = seen.value
+
+  const open = async () => {
+    const chosen = withoutOutageWait(chooseBackupStore(invocation))
+    return { chosen, store: await openBackupStore(chosen, { create: false }) }
+  }
+  const opening = open()
+  const scanning = raceAbort(
+    opening.then(async (opened) => ({ ...opened, listing: await scanBackupStore(opened.store, deadline) })),
+    deadline,
+  )
+
+  const readTopics = async (): Promise<StoreEvidence['topics']> => {
+    const scanned = await scanning
+    if (!complete.known) return complete
+    const endpoints = compact(brokers.map(({ endpoint }) => endpoint))
+    const present = { clusterId: seen.value.clusterId, topics: partitions.topics, endpoints }
+    const { compared, reset } = await compareTopics({
+      invocation,
+      world,
+      ...scanned,
+      present,
+      signal: deadline,
+    })
+    return known({ compared, reset }, SOURCE)
+  }
+
+  const readSchemas = async (clusterId: string | null): Promise<Known<LostSchemas | null>> => {
+    const { registry } = survey
+    if (!registry.known) return registry
+    if (registry.value === null || registry.value.standalone === true) return known(null, registry.by)
+    const { chosen, store, listing } = await scanning
+    if (clusterId === null || !listing.backups.some(({ cluster_id }) => cluster_id === clusterId))
+      return known(null, SOURCE)
+    if (!registry.value.stored.known) return registry.value.stored
+    const opened = { store, listing, keyring: await loadDecryptionKeys(chosen) }
+    const cluster = { ...survey, clusterId: known(clusterId, SOURCE) }
+    const lost = await findSchemaBackup(
+      opened,
+      cluster,
+      (saved, isNewest) => listLostSince(survey, saved, isNewest),
+      deadline,
+    )
+    return known(lost ?? null, SOURCE)
+  }
+
+  try {
+    const topics = await readTopics().catch(toUnknown)
+    // After a reset, the schemas are in the backups of the former id.
+    const formerId = topics.known ? topics.value.reset?.formerClusterId : null
+    const lostSchemas = await raceAbort(readSchemas(formerId ?? seen.value.clusterId), deadline).catch(toUnknown)
+    const hasUserRecords = topics.known
+      ? unknownBecause('not-asked', 'the store was read', SOURCE)
+      : await readHasUserRecords(kafka, [...partitions.rows()], clock.deadline(timeout, signal)).catch(toUnknown)
+    return { topics, lostSchemas, hasUserRecords }
+  } finally {
+    // A store that hangs must not hold up the answer.
+    void opening.then(({ store }) => store.close()).catch(() => {})
+  }
+}

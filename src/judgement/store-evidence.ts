@@ -1,0 +1,151 @@
+// Judges what the backup store shows about a cluster, for the diagnosis and for `kdr verify`. A cluster that has lost
+// everything looks like a new one, so only the store can show that data is missing.
+
+import { joinTruncatedBy } from '../collections.ts'
+import { advise, joinAdvice, kdr, type Message } from '../model/advice.ts'
+import { toEvidence } from '../model/evidence.ts'
+import { isKnownTrue, type Known } from '../model/known.ts'
+import { describeSchemaVersion, type SchemaKey } from '../model/schema-registry.ts'
+import { type Diagnosis, isKafkaFailing, type Survey, withDiagnosisReason } from '../model/survey.ts'
+import { plural } from '../units.ts'
+import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
+
+/** A reset: the cluster has a new id, or none of its earlier topics has kept its id. */
+export interface ClusterReset {
+  /** The last state before the reset: `backup NAME` or `the saved state NAME`. */
+  readonly source: string
+  readonly name: string
+  /** The last backup before the reset, or null if only saved states show it. */
+  readonly backup: string | null
+  /** The earlier id of the cluster, or null if the id has not changed. */
+  readonly formerClusterId: string | null
+  /** The topics of its users that the cluster had. */
+  readonly topics: readonly string[]
+  /** Whether it has topics of its users now. */
+  readonly hasTopics: boolean
+  readonly isInPair: boolean
+}
+
+export interface TopicComparison {
+  /** How many backups and saved states of this cluster kdr has compared it with. */
+  readonly compared: number
+  /** A reset that no restore has undone and no operator has accepted. */
+  readonly reset: ClusterReset | null
+}
+
+export interface LostSchemas {
+  readonly backup: string
+  readonly versions: readonly SchemaKey[]
+}
+
+export interface StoreEvidence {
+  readonly topics: Known<TopicComparison>
+  /** Null if there is no registry or no backup to compare. */
+  readonly lostSchemas: Known<LostSchemas | null>
+  /** Whether any topic of the users has a record. kdr asks only if `topics` is unknown. */
+  readonly hasUserRecords: Known<boolean>
+}
+
+/** Compares a survey with the backup store. Returns null if no store is configured. */
+export type StoreComparer = (now: Survey) => Promise<StoreEvidence | null>
+
+export const describeReset = ({ source, formerClusterId, topics }: ClusterReset): string =>
+  `the cluster may have lost its data: ${source} has ${plural(topics.length, 'topic')}, such as ${topics[0]}, ` +
+  (formerClusterId === null
+    ? 'and no topic has kept its old id'
+    : `and the cluster had another id then (${formerClusterId})`)
+
+const adviseRestore = ({ name, backup, hasTopics }: ClusterReset): Message => {
+  if (backup === null) return advise`kdr found no backup, so count the loss: ${kdr('assess', '--against', name)}`
+  return hasTopics
+    ? advise`stop the clients and restore, which deletes their new records:
+        ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}.
+        To keep those, for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
+    : advise`restore the backup: ${kdr('recover', 'complete-loss', '--backup', backup)}`
+}
+
+const adviseOnReset = (reset: ClusterReset): Message =>
+  advise`if the old disks exist, attach them again. Otherwise ${adviseRestore(reset)}.
+    If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${kdr('assess', '--accept-reset')}`
+
+export const describeLostSchemas = ({ backup, versions }: LostSchemas): string =>
+  `the registry lacks ${plural(versions.length, 'schema')} that ${backup} has: ${joinTruncatedBy(versions, describeSchemaVersion, 3)}`
+
+/** Returns the arguments after `kdr` that restore these schemas. */
+export const toSchemaRestoreCommand = ({ backup }: LostSchemas): readonly string[] => [
+  'recover',
+  'schema-registry',
+  '--backup',
+  backup,
+]
+
+type StoreFinding =
+  | { readonly kind: 'reset'; readonly reset: ClusterReset }
+  | { readonly kind: 'lost-schemas'; readonly lost: LostSchemas }
+  /** With `unread-and-empty`, nothing speaks against a complete loss. */
+  | { readonly kind: 'unread' | 'unread-and-empty'; readonly what: string }
+  | { readonly kind: 'nothing-missing'; readonly compared: number }
+
+/** Returns the most serious thing that the evidence shows. */
+export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: StoreEvidence): StoreFinding => {
+  if (topics.known && topics.value.reset !== null) return { kind: 'reset', reset: topics.value.reset }
+  if (lostSchemas.known && lostSchemas.value !== null && lostSchemas.value.versions.length > 0)
+    return { kind: 'lost-schemas', lost: lostSchemas.value }
+  if (!topics.known) {
+    const what = `whether the backup store has topics that the cluster lacks: ${topics.why}`
+    return { kind: isKnownTrue(hasUserRecords) ? 'unread' : 'unread-and-empty', what }
+  }
+  return lostSchemas.known
+    ? { kind: 'nothing-missing', compared: topics.value.compared }
+    : { kind: 'unread', what: `whether the registry has the schemas of the backups: ${lostSchemas.why}` }
+}
+
+export const UNREAD_STORE_WARNING = 'kdr could not compare the cluster with its backup store'
+const EMPTY_CLUSTER_DOUBT = 'kdr sees no record of an application, so the cluster is either new or has lost its data'
+
+export const adviseOnUnreadStore = (): Message => advise`check the backup store: ${kdr('backup', 'list')}`
+
+/** Makes the verdict `unknown`. A server that needs a repair keeps its verdict and advice, and so does another doubt. */
+const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diagnosis => {
+  const { mainLayer: _, ...rest } = diagnosis
+  if (diagnosis.next.length > 0 || isKafkaFailing(diagnosis) || diagnosis.verdict === 'unknown')
+    return withDiagnosisReason(diagnosis, joinAdvice([diagnosis.because, because], '; '))
+  const evidence = [...diagnosis.evidence, evidenceAgainst('healthy', because, 'backup store')]
+  return { ...rest, verdict: 'unknown', because, evidence, instead, isStoreVerdict: true }
+}
+
+/** Adds the finding to a diagnosis of the servers. The registry's own rule has already reported lost schemas. */
+export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Diagnosis => {
+  if (finding.kind === 'nothing-missing') return diagnosis
+  if (finding.kind === 'lost-schemas') return { ...diagnosis, storedData: 'missing' }
+  if (finding.kind === 'reset') {
+    // A restore that has begun already explains the missing data, and its advice is to finish it.
+    if (diagnosis.unfinishedRestore !== undefined) return { ...diagnosis, storedData: 'missing' }
+    return { ...addDoubt(diagnosis, describeReset(finding.reset), adviseOnReset(finding.reset)), storedData: 'missing' }
+  }
+  const unread: Diagnosis = { ...diagnosis, storedData: 'unread', notSeen: [finding.what, ...diagnosis.notSeen] }
+  return finding.kind === 'unread-and-empty' && diagnosis.verdict === 'healthy'
+    ? addDoubt(unread, `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}`, adviseOnUnreadStore())
+    : unread
+}
+
+/** Grades the evidence for `kdr verify`. */
+export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
+  const finding = judgeStoreEvidence(evidence)
+  switch (finding.kind) {
+    case 'reset':
+      return { result: 'UNKNOWN', detail: describeReset(finding.reset) }
+    case 'lost-schemas':
+      return failCheck(describeLostSchemas(finding.lost))
+    case 'unread-and-empty':
+      return { result: 'UNKNOWN', detail: `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}` }
+    case 'unread':
+      return inconclusiveCheck(`not known: ${finding.what}`)
+    case 'nothing-missing':
+      return passCheck(
+        toEvidence(finding.compared, 'check'),
+        advise`kdr has compared ids; ${kdr('assess')} counts records`,
+        skipCheck('the store has no backup and no saved state of this cluster'),
+      )
+  }
+}

@@ -1,0 +1,50 @@
+// Checks for `kdr verify` that no data is missing. A cluster without its data passes every other check, so these run
+// whichever part the operator has named.
+
+import { compact } from '../../collections.ts'
+import { checkRestoreFinished } from '../../judgement/diagnosis/unfinished-restore.ts'
+import type { GradedCheck } from '../../judgement/findings.ts'
+import { failCheck, joinTruncated, unknownCheck } from '../../judgement/findings.ts'
+import { findOrphanedFolders } from '../../judgement/quorum/forgotten-topics.ts'
+import { getRegistryView, listMemoryOnlySchemas } from '../../judgement/schema-registry.ts'
+import { checkStoredData, type StoreComparer } from '../../judgement/store-evidence.ts'
+import { STANDARD_ASPECTS } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+
+export const checkData = async (
+  world: ReadWorld,
+  compare: StoreComparer | undefined,
+): Promise<readonly GradedCheck[]> => {
+  const now = await world.survey([...STANDARD_ASPECTS, 'schemas', 'restore-signs'])
+  const [store, orphans, inMemory] = [
+    await compare?.(now),
+    findOrphanedFolders(now),
+    listMemoryOnlySchemas(getRegistryView(now)),
+  ]
+  return compact<GradedCheck>([
+    {
+      id: 'restore-finished',
+      title: 'No restore is unfinished',
+      source: 'DescribeAcls, DescribeConfigs',
+      ...checkRestoreFinished(now),
+    },
+    store && {
+      id: 'stored-data',
+      title: 'The backup store shows no reset and no lost schema',
+      source: 'backup store',
+      ...checkStoredData(store),
+    },
+    orphans !== null && {
+      id: 'orphaned-folders',
+      title: 'The metadata knows the topics on the disks',
+      source: now.members.by,
+      ...unknownCheck(orphans),
+    },
+    inMemory.length > 0 && {
+      id: 'registry-memory',
+      title: 'The topic of the registry has every schema',
+      source: 'Schema Registry, its topic',
+      ...failCheck(`only the memory of an instance has ${joinTruncated(inMemory, 3)}`),
+    },
+  ])
+}

@@ -1,0 +1,44 @@
+// Compares a recovered Schema Registry with the configured backup. It restores nothing, because the missing schemas may
+// have been deleted on purpose.
+import { decide, type Step } from '../../engine/step.ts'
+import { describeLostSchemas, type StoreComparer, toSchemaRestoreCommand } from '../../judgement/store-evidence.ts'
+import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
+import { PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+
+interface BackupComparison {
+  readonly isCompared: boolean
+  readonly text: string
+  /** The arguments after `kdr` that restore the missing schemas, or null if none is known to be missing. */
+  readonly repair: readonly string[] | null
+}
+
+export const compareBackupSchemas = async (now: Survey, compare: StoreComparer): Promise<BackupComparison> => {
+  const lost = (await compare(now))?.lostSchemas
+  const notCompared = (why: string) => ({ isCompared: false, text: `not compared with a backup: ${why}`, repair: null })
+  if (lost?.known === false) return notCompared(lost.why)
+  if (!lost?.value) return notCompared('the store has none of this cluster')
+  return lost.value.versions.length === 0
+    ? { isCompared: true, text: `no schema of ${lost.value.backup} is lost`, repair: null }
+    : { isCompared: true, text: describeLostSchemas(lost.value), repair: toSchemaRestoreCommand(lost.value) }
+}
+
+/** Builds the step. It comes after the restarts, so that a slow store cannot delay them. */
+export const checkBackupSchemas = (compare: StoreComparer): Step =>
+  decide<BackupComparison>({
+    id: 'compare-backup-schemas',
+    title: 'Compare the schemas with the backup',
+    why: 'A registry that has lost its schemas answers like a new one.',
+    aspects: ['brokers', 'partitions', 'members', 'registry', 'schemas'],
+    budget: { expected: seconds(3), deadline: minutes(10) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      return now.registry.by === PROJECTED_SOURCE
+        ? { target: { isCompared: false, text: 'kdr compares them once the registry answers', repair: null } }
+        : { target: await compareBackupSchemas(now, compare) }
+    },
+    summary: ({ text }) => text,
+    shortfalls: (_, { text, repair }) => (repair === null ? [] : [{ ...shortfall('not-restored', text), repair }]),
+    coverage: (_, { isCompared }) => ({ extent: isCompared ? 'all' : 'nothing', what: 'the schemas of the backup' }),
+  }).step

@@ -1,0 +1,101 @@
+// Runs the whole command line on simulated clusters, with a real store folder. Only the opening of a cluster is
+// replaced.
+import { EventEmitter } from 'node:events'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { PassThrough } from 'node:stream'
+import { afterAll, beforeAll, vi } from 'vitest'
+import type { ChosenCluster } from '../../src/cli/wiring/cluster-names.ts'
+import { createTestFolder } from '../helpers/temp-folder.ts'
+
+const COMPOSE_WORLD = '../../src/cli/wiring/compose-world.ts'
+
+const loadModules = async () => ({
+  ...(await import('../../src/cli/main.ts')),
+  ...(await import('../../src/adapters/simulated/open.ts')),
+  ...(await import('../../src/adapters/system/file-reader.ts')),
+  ...(await import('../../src/survey/observe.ts')),
+})
+type Modules = Awaited<ReturnType<typeof loadModules>>
+type WorldOptions = Partial<Parameters<Modules['createSimWorld']>[0]>
+
+/** Call it at the top of a file. Each test calls the result with the names of its configured clusters. */
+export const useCommandLine = () => {
+  let modules: Modules
+  const clusters = new Map<string, ReturnType<Modules['startProcessLife']>>()
+
+  const composeWorld = async (chosen: ChosenCluster, access: string) => {
+    const life = clusters.get(chosen.name)
+    if (life === undefined) throw new Error(`${chosen.name} is not deployed`)
+    const { ports, write, endpoints, lock, zookeeperServers: zookeeper } = life
+    return {
+      ...chosen,
+      endpoints,
+      lock,
+      ports: { ...ports, files: modules.createFileReader() },
+      write: access === 'write' ? write : null,
+      observe: modules.createSurveyTaker(ports, { endpoints, zookeeper, deadline: 8000 }),
+      surveyTimeout: 8000,
+      close: async () => {},
+    }
+  }
+
+  // Test files share their modules, so this file gets copies of its own.
+  beforeAll(async () => {
+    vi.resetModules()
+    vi.doMock(COMPOSE_WORLD, () => ({ composeWorld }))
+    modules = await loadModules()
+  })
+  afterAll(() => {
+    vi.doUnmock(COMPOSE_WORLD)
+    vi.resetModules()
+  })
+
+  return (names: readonly string[] = ['prod']) => {
+    clusters.clear()
+    const home = createTestFolder('command-line')
+    const [store, config] = [join(home, 'store'), join(home, 'kdr.yaml')]
+    const settings = { platform: { process: { state: 'none.json' } }, kafka: { bootstrap: ['127.0.0.1:1'] } }
+    mkdirSync(store)
+    writeFileSync(
+      config,
+      JSON.stringify({
+        default: names[0],
+        clusters: Object.fromEntries(names.map((name) => [name, settings])),
+        backup: { store, shareRuns: false },
+      }),
+    )
+
+    /** Starts a cluster on empty disks, in place of the one with its name. */
+    const deploy = (options: WorldOptions = {}) => {
+      const begins = Math.max(Date.now(), ...[...clusters.values()].map(({ ports }) => ports.clock.now() + 60_000))
+      const world = modules.createSimWorld({ seed: 1, mode: 'zookeeper', cluster: 'prod', begins, ...options })
+      const life = modules.startProcessLife(world)
+      clusters.set(options?.cluster ?? 'prod', life)
+      return life
+    }
+
+    /** `text` has both output streams, on one line. Each `machine` has journals of its own. */
+    const kdr = async (line: string, machine = 'laptop') => {
+      const result = { code: 0, out: '', text: '' }
+      const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()]
+      stdout.on('data', (chunk) => {
+        result.out += chunk
+      })
+      for (const stream of [stdout, stderr])
+        stream.on('data', (chunk) => {
+          result.text += chunk
+        })
+      const env = { HOME: home, XDG_STATE_HOME: join(home, machine), KDR_CONFIG: config }
+      const exit = (code: number) => {
+        result.code = code
+      }
+      const host = Object.assign(new EventEmitter(), { stdin, stdout, stderr, env, exit })
+      await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process)
+      // Backups are named by the second.
+      for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
+      return { ...result, text: result.text.replaceAll(/\s+/g, ' ') }
+    }
+    return { store, deploy, kdr }
+  }
+}

@@ -16,12 +16,25 @@ const DIAGNOSE_HINT = advise`${kdrNext('diagnose')} says what is broken, and cha
 const UNDO_HINT = advise`${kdrNext('runs', 'show')} lists what the last run has changed; kdr has no command that undoes a run`
 const PLAN_HINT = advise`${kdrNext('recover', '--dry-run')} shows the plan, and changes nothing`
 
+const CANCEL_HINT = advise`Ctrl-C stops a run safely, and no command cancels it. ${kdrNext('runs', 'show')} lists what it has changed, and ${kdr('runs', 'resume')} finishes it`
+const LIST_HINT = advise`${kdr('clusters')} lists the clusters, ${kdr('backup', 'list')} the backups, and ${kdr('runs', 'list')} the runs`
+const VALIDATE_HINT = advise`${kdr('config', 'check')} checks the configuration, ${kdr('verify')} the cluster, and ${kdr('backup', 'verify', 'latest')} a backup`
+
 /** Hints for words that people try as a command. No hint suggests a command that changes something without asking. */
 const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
   ...['status', 'health', 'check', 'info'].map((word) => [word, DIAGNOSE_HINT] as const),
   ...['rollback', 'undo', 'revert'].map((word) => [word, UNDO_HINT] as const),
   ...['plan', 'dry-run'].map((word) => [word, PLAN_HINT] as const),
-  ['resume', kdr('runs', 'resume')],
+  ...['resume', 'continue', 'runs continue'].map((words) => [words, kdr('runs', 'resume')] as const),
+  ...['cancel', 'abort', 'runs cancel', 'runs abort'].map((words) => [words, CANCEL_HINT] as const),
+  ...['history', 'runs history', 'runs ls'].map((words) => [words, kdr('runs', 'list')] as const),
+  ...['backup ls', 'backup history'].map((words) => [words, kdr('backup', 'list')] as const),
+  ...['lab ls', 'lab list'].map((words) => [words, kdr('lab', 'status')] as const),
+  ...['ls', 'list'].map((word) => [word, LIST_HINT] as const),
+  ['validate', VALIDATE_HINT],
+  ['config validate', kdr('config', 'check')],
+  ['config ls', kdr('config', 'show')],
+  ['backup validate', kdr('backup', 'verify', 'latest')],
   ['report', kdr('runs', 'report')],
   ['handover', kdr('runs', 'handover')],
   ['init', kdr('config', 'init')],
@@ -38,10 +51,10 @@ const HINT_BY_FLAG: ReadonlyMap<string, string> = new Map([
 ])
 
 const adviseOnCommand = (word: string, argv: readonly string[]): Message | undefined => {
-  // After a command group, as in `kdr lab status`, the word may mean something else. Point to the group's help instead.
+  // After a command group, as in `kdr lab status`, the word may mean something else.
   const groups = ['runs', 'backup', 'schemas', 'config', 'lab']
   const group = argv.slice(0, argv.indexOf(word)).find((each) => groups.includes(each))
-  if (group !== undefined) return `kdr ${group} --help lists its commands`
+  if (group !== undefined) return HINT_BY_COMMAND.get(`${group} ${word}`) ?? `kdr ${group} --help lists its commands`
 
   const isScenario = ALL_SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(word))
   return isScenario

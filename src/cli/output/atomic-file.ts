@@ -56,9 +56,10 @@ export const writeOutputFile = (path: string, text: string | Uint8Array, overwri
 export const writeReportFile = (
   file: string,
   text: string,
-  { what, code, mode }: { what: string; code: ErrorCode; mode: number },
+  { what, code, mode, createsFolder }: { what: string; code: ErrorCode; mode: number; createsFolder?: true },
 ): void => {
   try {
+    if (createsFolder) fs.mkdirSync(dirname(file), { recursive: true })
     fs.writeFileSync(file, text, { mode })
   } catch (cause) {
     const hint = 'name a file in a folder that exists and may be written'

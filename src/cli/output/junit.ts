@@ -106,7 +106,7 @@ export const createJunitReport = (): JunitReport => {
 }
 
 export const writeJunit = (file: string, text: string): void =>
-  writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666 })
+  writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666, createsFolder: true })
 
 /**
  * Writes a failing report as a placeholder until the run has finished, so that CI never takes a killed kdr for a

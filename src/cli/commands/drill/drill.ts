@@ -23,6 +23,7 @@ import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario }
 import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
+import { writeUnfinishedJunit } from '../../output/junit.ts'
 import type { AdviceLayout } from '../../output/next.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { printLines, printWrapped, type TextStyle } from '../../output/text.ts'
@@ -36,6 +37,7 @@ import { openRunNotifier } from '../../wiring/world.ts'
 import { formatFaultList, LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
 import { BACKUP_DRILL_FLAGS, requireFittingBackupFlags } from './backup/flags.ts'
 import { type DrillCluster, formatDrillResult } from './cluster.ts'
+import { writeDrillJunit } from './junit.ts'
 import { openDrillBackups, openDrillCluster } from './open-cluster.ts'
 
 export const spec = defineCommand({
@@ -63,6 +65,7 @@ export const spec = defineCommand({
     ...BACKUP_DRILL_FLAGS,
     '--planned': 'failover: break nothing, and drill a planned switchover and the way back',
     ...STANDBY_FLAGS,
+    '--junit <file>': 'write the result as a JUnit report',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
   },
@@ -197,6 +200,7 @@ const runDrillOn = async (
   const view = { kept: drillCluster.store === null, isKraft: drillCluster.world.ports.coordination === null }
   if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, view, session.style, terminal))
   else terminal.json(report)
+  writeDrillJunit(invocation, report)
   await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
   if (report.result === 'PASS') return 'ok'
   return report.outcome === 'unknown' ? 'unknown' : 'failed'
@@ -204,9 +208,11 @@ const runDrillOn = async (
 
 export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
-  const { fault: namedFault, backupOf } = invocation.options
+  const { fault: namedFault, backupOf, junit } = invocation.options
   requireFittingBackupFlags(invocation)
   requireAskable(invocation)
+  // Write the file now, so that a wrong path fails before a cluster is started.
+  if (junit !== undefined && namedFault !== true) writeUnfinishedJunit(junit)
   if (backupOf !== undefined) return (await import('./backup/drill.ts')).runBackupDrill(invocation, backupOf)
   if (args[0] === 'failover') return (await import('./failover.ts')).runFailoverDrill(invocation)
 

@@ -39,6 +39,7 @@ import {
   type DrillClusterInvocation,
   formatDrillResult,
 } from './cluster.ts'
+import { writeDrillJunit } from './junit.ts'
 import { findNamedLab, startDrillLab } from './open-cluster.ts'
 
 interface DrillPair {
@@ -249,6 +250,7 @@ const drillPair = async (
       ),
     )
   else terminal.json(report)
+  writeDrillJunit(invocation, report)
 
   // After a failure, a resumed run still needs the backup.
   if (result.result === 'PASS') rmSync(folder, { recursive: true, force: true })

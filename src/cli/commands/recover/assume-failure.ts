@@ -39,7 +39,13 @@ const openStandIn = async (given: AssumedFailure['invocation'], scenario: Scenar
   const { clock, actor } = await openLocalState(given.env)
   const { signal } = given.interruption
   const options = { seed: 1, mode: 'zookeeper', cluster: 'simulated', begins: clock.now() } as const
-  const { world, write } = await openSimulatedWorld({ ...options, registries: needsRegistry(scenario) ? 2 : 0 })
+  // A rebuild stops the applications, which needs a grant of its own. So the plan must have one.
+  const applications = scenario.rebuilds === true ? [{ name: 'app1', topic: 'payments' }] : []
+  const { world, write } = await openSimulatedWorld({
+    ...options,
+    applications,
+    registries: needsRegistry(scenario) ? 2 : 0,
+  })
   // Only a rebuild, and the recovery of a topic or group (the `subject`), read a backup.
   if (scenario.rebuilds !== true && scenario.subject === undefined) return { invocation: given, world }
 

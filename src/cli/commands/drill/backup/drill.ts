@@ -37,6 +37,7 @@ import { prepareTemporaryLab, type TemporaryWorld } from '../../../wiring/tempor
 import { abortAfter } from '../../../wiring/timeouts.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { createLabProgressPrinter, DEFAULT_DRILL_KAFKA_VERSION } from '../cluster.ts'
+import { writeDrillJunit } from '../junit.ts'
 import { type ConfiguredClusters, chooseDrillBackup, readConfiguredClusters, requireOwnBackup } from './choose.ts'
 import type { BackupDrillInvocation } from './flags.ts'
 import { describeRealRecords, formatBackupDrillReport, openRestoreProgress } from './output.ts'
@@ -207,6 +208,11 @@ export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster:
 
     if (terminal.format !== 'text') terminal.json({ ...report, stored })
     else printLines(terminal, formatBackupDrillReport(report, stored, await loadTextStyle(terminal), terminal.columns))
+    writeDrillJunit(invocation, {
+      ...report,
+      scenario: `backup of ${cluster}`,
+      problems: report.problems.map(({ what }) => what),
+    })
     return chooseBackupDrillExit(report.problems)
   })
 }

@@ -16,7 +16,7 @@ import {
   isSavedSurveyComplete,
   KAFKA_STATE_TOPICS,
   SAVED_SURVEY_FORMAT,
-  type SavedGroup,
+  type SavedGroupState,
   type SavedSurvey,
   type SavedTopic,
   serializeSavedSurvey,
@@ -57,7 +57,11 @@ const savedSurveySchema = v.object({
   }),
   groups: v.nullable(
     v.array(
-      v.object({ group: v.string(), topics: v.array(v.object({ topic: v.string(), offsets: offsetColumnSchema })) }),
+      v.object({
+        group: v.string(),
+        hasMembers: v.optional(v.boolean()),
+        topics: v.array(v.object({ topic: v.string(), offsets: offsetColumnSchema })),
+      }),
     ),
   ),
   missing: v.array(v.string()),
@@ -74,13 +78,12 @@ const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint
   column.map((text) => (text === null ? null : BigInt(text)))
 
 const toSavedGroup = ({
-  group,
   topics,
-}: {
-  group: string
+  ...group
+}: Omit<SavedGroupState, 'offsets'> & {
   topics: { topic: string; offsets: (string | null)[] }[]
-}): SavedGroup => ({
-  group,
+}): SavedGroupState => ({
+  ...group,
   offsets: topics.flatMap(({ topic, offsets: row }) =>
     row.flatMap((text, partition) => (text === null ? [] : [{ topic, partition, offset: BigInt(text) }])),
   ),

@@ -106,6 +106,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   lagInterval: 'The time between two samples of consumer lag. Default: 10s.',
   throughput: 'The share of the baseline that the load test must reach. Default: 80%.',
   slowdown: 'How many times as long as in the baseline a request may take. Default: 1.5.',
+  memberlessGroups: 'Consumer groups that work without members, such as those of Flink jobs, with * and ?.',
   ignoreGroups: 'Consumer groups whose lag does not matter, with * and ?.',
   stability: 'The check after a verified recovery.',
   interval: 'How long a recovered cluster has to stay healthy. Default: 60s.',

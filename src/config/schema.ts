@@ -270,6 +270,11 @@ const registrySchema = strictObjectSchema({
   group: v.optional(textSchema('a group')),
 })
 
+const groupListSchema = commaListSchema(
+  textSchema('the name of a consumer group'),
+  'expected a list of consumer groups',
+)
+
 const thresholdsSchema = strictObjectSchema({
   diskUsed: v.optional(ratioSchema),
   leaderImbalance: v.optional(ratioSchema),
@@ -278,9 +283,8 @@ const thresholdsSchema = strictObjectSchema({
   lagInterval: v.optional(durationSchema),
   throughput: v.optional(ratioSchema),
   slowdown: v.optional(factorSchema),
-  ignoreGroups: v.optional(
-    commaListSchema(textSchema('the name of a consumer group'), 'expected a list of consumer groups'),
-  ),
+  ignoreGroups: v.optional(groupListSchema),
+  memberlessGroups: v.optional(groupListSchema),
 })
 
 /** The Prometheus server with the cluster's metrics. `labels` select the cluster if the server has several. */

@@ -207,6 +207,7 @@ clusters:
   #     throughput: 0.8                   # share of the baseline that its load test must reach
   #     slowdown: 1.5                     # how many times as long as in the baseline a request may take
   #     ignoreGroups: [console-consumer-*]    # groups whose lag does not matter
+  #     memberlessGroups: [flink-*]           # groups that never have members
   #   # When kdr readiness reports something. These are the defaults; accept has ids of findings that you can live with.
   #   readiness:
   #     backup: 1h                        # age of the last backup

@@ -3,7 +3,7 @@
 // those of last week.
 import { groupBy, sumBy, unique } from '../collections.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
-import type { GroupProgress } from '../model/contents.ts'
+import { type GroupProgress, isGroupRunning } from '../model/contents.ts'
 import { toEvidence } from '../model/evidence.ts'
 import {
   classifyOffset,
@@ -13,6 +13,7 @@ import {
   listPositionsOutsideLog,
   mayCommitLater,
   type ProgressSample,
+  RARE_COMMIT_WINDOW_MS,
   shouldReturnToLog,
   staysOutsideLog,
   type WatchedPosition,
@@ -49,12 +50,13 @@ export interface GroupLag {
 }
 
 const LAG_SOURCE = 'OffsetFetch, ListOffsets'
-/** States of the classic and of the newer protocol (KIP-848) in which no consumer reads. */
+/** States of the classic and of the newer protocols (KIP-848, KIP-1071) in which no consumer reads. */
 const REBALANCING_STATES: ReadonlySet<string> = new Set([
   'PreparingRebalance',
   'CompletingRebalance',
   'Assigning',
   'Reconciling',
+  'NotReady',
 ])
 
 const countLag = ({ partitions }: GroupProgress): number | null =>
@@ -99,7 +101,7 @@ export const computeGroupLags = (samples: readonly LagSample[]): readonly GroupL
 
 const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
   const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
-  if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no running consumer' : ''}`
+  if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no members' : ''}`
   if (caughtUpIn !== null) return `${has}, caught up in about ${formatDuration(caughtUpIn)}`
   return trend === 'still' ? `${has}, and makes no progress` : has
 }
@@ -115,8 +117,8 @@ const hasCommitted = (samples: readonly LagSample[], group: string): boolean => 
 }
 
 /**
- * The smallest backlog that proves a stuck group. Transaction markers and small aborted batches at the end of a log
- * leave a working group a few offsets behind.
+ * The smallest backlog that proves a stuck group. A working consumer may commit only after a number of records, or
+ * commit the offset of its last record instead of the next.
  */
 const MIN_STUCK_RECORDS = 50n
 
@@ -125,17 +127,39 @@ export interface WatchedGroups {
   readonly positions: readonly WatchedPosition[]
   /** Why kdr could not read which topics the members subscribe to. */
   readonly why?: string
+  /** The groups that are known to work without members. */
+  readonly memberless?: readonly string[]
+  /** Why kdr could not look for such groups in the saved surveys. */
+  readonly whyNoHistory?: string
 }
+
+/**
+ * Lists the groups whose lag grows, and that had neither a member nor a new commit in any sample. Their application is
+ * dead, or assigns its partitions itself and commits rarely.
+ */
+export const listSilentGroups = (samples: readonly LagSample[]): readonly string[] => {
+  const hadMembers = new Set(samples.flatMap(({ groups }) => groups.filter(isGroupRunning).map(({ group }) => group)))
+  return computeGroupLags(samples)
+    .filter(({ group, trend }) => trend === 'grows' && !hadMembers.has(group) && !hasCommitted(samples, group))
+    .map(({ group }) => group)
+}
+
+const measureSpan = (samples: readonly LagSample[]): Millis => (samples.at(-1)?.at ?? 0) - (samples[0]?.at ?? 0)
+
+const adviseOnSilentGroups = ({ whyNoHistory }: WatchedGroups): string =>
+  '. If a group works without members, as that of a Flink job does, list it in thresholds.memberlessGroups' +
+  (whyNoHistory === undefined ? '' : ` (kdr could not read its saved states: ${whyNoHistory})`)
 
 /** Whether the members read this topic and have a real backlog in it, but have committed nothing in any partition. */
 const provesStuckGroup = (samples: readonly LagSample[], { group, subscribers, committed, end }: WatchedPosition) =>
   subscribers !== null && (end ?? committed) - committed >= MIN_STUCK_RECORDS && !hasCommitted(samples, group)
 
 /**
- * Whether a group would fail only because it has not committed yet. Such a group has stable members, and may commit as
- * rarely as a sink of Kafka Connect, so it needs more samples.
+ * Whether a group would fail only because it has not committed yet. Such a group has stable members or none, and may
+ * commit as rarely as a sink of Kafka Connect, so it needs more samples.
  */
 export const awaitsRareCommit = (samples: readonly LagSample[]): boolean => {
+  if (measureSpan(samples) < RARE_COMMIT_WINDOW_MS && listSilentGroups(samples).length > 0) return true
   const growing = computeGroupLags(samples).filter(({ trend }) => trend === 'grows')
   return samples.reduce(watchPositions, []).some((position) => {
     const { group, committed, end } = position
@@ -145,8 +169,11 @@ export const awaitsRareCommit = (samples: readonly LagSample[]): boolean => {
 }
 
 /** Fails if a group is stuck or its lag grows. A group that only stands still is inconclusive. */
-const checkLagTrend = (samples: readonly LagSample[], { positions, why }: WatchedGroups): GradedOutcome => {
-  const lags = computeGroupLags(samples)
+const checkLagTrend = (samples: readonly LagSample[], watched: WatchedGroups): GradedOutcome => {
+  const { positions, why, memberless = [] } = watched
+  const silent = listSilentGroups(samples)
+  const excused = silent.filter((group) => memberless.includes(group))
+  const lags = computeGroupLags(samples).filter(({ group }) => !excused.includes(group))
   const growing = lags.filter(({ trend }) => trend === 'grows')
   const stalled = positions.filter(
     (each) => isStalled(each) && each.since === samples[0]?.at && !growing.some(({ group }) => group === each.group),
@@ -157,7 +184,8 @@ const checkLagTrend = (samples: readonly LagSample[], { positions, why }: Watche
   })
   const failures = [...stalls.flatMap(({ isStuck, text }) => (isStuck ? [text] : [])), ...growing.map(describeLag)]
   const doubts = stalls.flatMap(({ isStuck, text }) => (isStuck ? [] : [text]))
-  if (failures.length > 0) return failCheck(joinTruncated([...failures, ...doubts], 3))
+  const hint = silent.length > excused.length ? adviseOnSilentGroups(watched) : ''
+  if (failures.length > 0) return failCheck(`${joinTruncated([...failures, ...doubts], 3)}${hint}`)
   if (doubts.length > 0 && why !== undefined)
     return unknownCheck(`the topics that the groups read (${why}); ${joinTruncated(doubts, 3)}`)
 
@@ -172,8 +200,10 @@ const checkLagTrend = (samples: readonly LagSample[], { positions, why }: Watche
   const notYetDescribed = unique([...notCommitting, ...lagging]).filter(
     ({ group }) => !stalled.some((each) => each.group === group),
   )
-  if (notCommitting.length + doubts.length > 0)
-    return inconclusiveCheck(joinTruncated([...doubts, ...notYetDescribed.map(describeLag)], 3))
+  const span = formatDuration(measureSpan(samples))
+  const unseen = excused.map((group) => `${group} works without members, and has not committed in ${span}`)
+  if (notCommitting.length + doubts.length + unseen.length > 0)
+    return inconclusiveCheck(joinTruncated([...doubts, ...unseen, ...notYetDescribed.map(describeLag)], 3))
   const text =
     lagging.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(lagging.map(describeLag), 3)
   return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)

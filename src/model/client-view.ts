@@ -5,6 +5,8 @@ import { OFFSETS_TOPIC } from './contents.ts'
 import type { ProgressSample, WatchedPosition } from './group-progress.ts'
 import type { Known } from './known.ts'
 
+export const SHARE_STATE_TOPIC = '__share_group_state'
+
 /** The topics that Kafka creates when the first group or transaction needs them. */
 export const COORDINATOR_TOPICS = [
   {
@@ -16,6 +18,11 @@ export const COORDINATOR_TOPICS = [
     topic: '__transaction_state',
     replicationKey: 'transaction.state.log.replication.factor',
     effect: 'transactions cannot begin or end',
+  },
+  {
+    topic: SHARE_STATE_TOPIC,
+    replicationKey: 'share.coordinator.state.topic.replication.factor',
+    effect: 'share groups cannot read or acknowledge records',
   },
 ] as const
 

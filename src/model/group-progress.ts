@@ -19,7 +19,7 @@ const STALL_WINDOW_MS = seconds(10)
 /**
  * The longest pause between the commits of a working consumer. The sinks of Kafka Connect commit only once a minute.
  */
-const RARE_COMMIT_WINDOW_MS = seconds(70)
+export const RARE_COMMIT_WINDOW_MS = seconds(70)
 /**
  * How long a group without members is still watched. A consumer that crashes at every start is a member only now and
  * then.
@@ -73,6 +73,27 @@ export interface WatchedPosition extends CommittedPosition {
 const isBehind = ({ committed, end }: PartitionProgress): boolean => end !== null && end - committed > 1n
 
 const toPositionKey = (group: string, at: PartitionProgress): string => `${formatPartition(at)} ${group}`
+
+const listPositions = ({ groups }: ProgressSample): readonly CommittedPosition[] =>
+  groups.flatMap(({ group, partitions }) => partitions.map((each) => ({ group, ...each })))
+
+/** Lists the positions before the end of their log that are the same in both samples. */
+export const listUnmovedPositions = (before: ProgressSample, after: ProgressSample): readonly CommittedPosition[] => {
+  const earlier = new Map(listPositions(before).map((each) => [toPositionKey(each.group, each), each.committed]))
+  return listPositions(after)
+    .filter((each) => each.end !== null && each.committed < each.end && !isOutsideLog(each))
+    .filter((each) => earlier.get(toPositionKey(each.group, each)) === each.committed)
+}
+
+/** Lets the logs end at these positions, because their groups have nothing to read beyond them. */
+export const endLogsAt = ({ at, groups }: ProgressSample, tails: readonly CommittedPosition[]): ProgressSample => {
+  const ends = new Map(tails.map((each) => [toPositionKey(each.group, each), each.committed]))
+  const cut = (group: string, each: PartitionProgress): PartitionProgress => {
+    const end = ends.get(toPositionKey(group, each))
+    return end !== undefined && each.end !== null && end < each.end ? { ...each, end } : each
+  }
+  return { at, groups: groups.map((of) => ({ ...of, partitions: of.partitions.map((each) => cut(of.group, each)) })) }
+}
 
 /** Continues the positions of earlier samples with a new sample. A position that has moved begins again. */
 export const watchPositions = (

@@ -48,6 +48,11 @@ export interface SavedGroup {
   readonly offsets: readonly SavedOffset[]
 }
 
+export interface SavedGroupState extends SavedGroup {
+  /** Omitted by an older kdr. */
+  readonly hasMembers?: boolean | undefined
+}
+
 export interface SavedSurvey {
   readonly takenAt: Instant
   /** The cluster's name in kdr. */
@@ -61,7 +66,7 @@ export interface SavedSurvey {
   /** One value for each partition. */
   readonly columns: { readonly [Column in keyof SavedValues]: readonly SavedValues[Column][] }
   /** The consumer groups, or null if they could not be read. */
-  readonly groups: readonly SavedGroup[] | null
+  readonly groups: readonly SavedGroupState[] | null
   /** What could not be read, as text. */
   readonly missing: readonly string[]
 }
@@ -100,7 +105,7 @@ export const isSavedSurveyComplete = ({ complete, columns }: Pick<SavedSurvey, '
 const formatOffset = (offset: bigint | null): string | null => (offset === null ? null : offset.toString())
 
 /** The offsets of a group by topic, one for each partition, so that names are written only once. */
-const toGroupJson = ({ group, offsets }: SavedGroup): unknown => {
+const toGroupJson = ({ group, hasMembers, offsets }: SavedGroupState): unknown => {
   const topics = new Map<string, (string | null)[]>()
   for (const { topic, partition, offset } of offsets) {
     const row = topics.get(topic) ?? []
@@ -108,7 +113,7 @@ const toGroupJson = ({ group, offsets }: SavedGroup): unknown => {
     row[partition] = offset.toString()
     topics.set(topic, row)
   }
-  return { group, topics: [...topics].map(([topic, committed]) => ({ topic, offsets: committed })) }
+  return { group, hasMembers, topics: [...topics].map(([topic, committed]) => ({ topic, offsets: committed })) }
 }
 
 /** The document that docs/reference/json.md describes. Offsets are strings, because they may exceed 2^53. */

@@ -8,7 +8,7 @@
 //
 // A "position" is the committed offset of one group in one partition. kdr watches a position from one sample to the
 // next if it ought to move, because it is behind or outside its log (src/model/group-progress.ts).
-import { type ClientView, COORDINATOR_TOPICS, type GroupSample } from '../model/client-view.ts'
+import { type ClientView, COORDINATOR_TOPICS, type GroupSample, SHARE_STATE_TOPIC } from '../model/client-view.ts'
 import { OFFSETS_TOPIC } from '../model/contents.ts'
 import {
   isOutsideLog,
@@ -19,11 +19,12 @@ import {
   type WatchedPosition,
   watchPositions,
 } from '../model/group-progress.ts'
-import { isKnownTrue, type Known, known, mapKnown, valueOr } from '../model/known.ts'
+import { isKnownTrue, type Known, known, mapKnown } from '../model/known.ts'
 import { type Diagnosis, isKafkaFailing, type Survey } from '../model/survey.ts'
 import { createSharedSignal, suppressUnhandledRejection } from '../ports/async.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
+import { findAbortedTails } from './aborted-tails.ts'
 import { findSlowBrokers } from './broker-latency.ts'
 import { type GroupSampleScope, readGroupSample } from './group-sample.ts'
 import { readKnown, unknownNotAsked } from './requests.ts'
@@ -53,7 +54,8 @@ const doAllBrokersAnswer = ({ brokers }: Survey): boolean =>
 
 /**
  * Reads how many replicas Kafka would give each internal topic that does not exist yet. It asks one broker, and only if
- * such a topic is missing. In an outage, only the offsets topic matters.
+ * such a topic is missing. In an outage, only the offsets topic matters. The topic of share groups is left out, because
+ * most small clusters could not create it, and never need it.
  */
 const readPlannedReplicas = async (
   scope: ClientViewScope,
@@ -61,11 +63,13 @@ const readPlannedReplicas = async (
   isFailing: boolean,
 ): Promise<ClientView['plannedReplicas']> => {
   const { partitions, brokers } = survey
+  if (!partitions.known || !brokers.known) return new Map()
   const isOutage = isFailing || !doAllBrokersAnswer(survey)
   const missing = COORDINATOR_TOPICS.filter(
-    ({ topic }) => partitions.known && !partitions.value.topic(topic) && (!isOutage || topic === OFFSETS_TOPIC),
+    ({ topic }) =>
+      topic !== SHARE_STATE_TOPIC && !partitions.value.topic(topic) && (!isOutage || topic === OFFSETS_TOPIC),
   )
-  const broker = valueOr(brokers, []).find(({ reachable }) => isKnownTrue(reachable))
+  const broker = brokers.value.find(({ reachable }) => isKnownTrue(reachable))
   if (missing.length === 0 || broker === undefined) return new Map()
 
   const name = String(broker.id)
@@ -74,7 +78,7 @@ const readPlannedReplicas = async (
   const answers = await readKnown(scope, timeout, 'DescribeConfigs', (signal) =>
     scope.kafka.configs('broker', [name], keys, signal),
   )
-  const settings = valueOr(answers, null)?.get(name)
+  const settings = answers.known ? answers.value.get(name) : answers
   if (!settings?.known) return new Map()
   return new Map(missing.map(({ topic, replicationKey }) => [topic, Number(settings.value.get(replicationKey) ?? 0)]))
 }
@@ -88,10 +92,13 @@ const watchSample = async (
   const positions = watchPositions(earlier, sample)
   if (!positions.some((each) => isOutsideLog(each) || isStalled(each))) return known(positions, 'OffsetFetch')
 
+  const deadline = scope.clock.deadline(scope.followUpTimeout, scope.surveySignal)
+  const tails = new Set(await findAbortedTails(scope.backup, positions.filter(isStalled), deadline))
+  const waiting = positions.filter((each) => !tails.has(each))
   const runningGroups = await readKnown(scope, scope.followUpTimeout, 'DescribeGroups', (signal) =>
     scope.backup.runningGroups(signal),
   )
-  return mapKnown(runningGroups, (groups) => keepSubscribed(positions, groups))
+  return mapKnown(runningGroups, (groups) => keepSubscribed(waiting, groups))
 }
 
 /** Samples the groups that are outside their log again, once a working consumer would have committed a new offset. */
@@ -145,7 +152,8 @@ const readGroups = async (
   const groups = await sampleBesideSurvey(scope, surveying, timeout)
   if (!groups.known) return { groups, watched: groups }
 
-  const watched = await watchSample(scope, previous ? valueOr(previous.watched, []) : [], groups.value)
+  // After a round that could not be read, the watch begins again.
+  const watched = await watchSample(scope, previous?.watched.known ? previous.watched.value : [], groups.value)
   // Wait for a second sample only if the servers are healthy, because it cannot change any other verdict.
   if (!watched.known || !mayWait || (await diagnosing).verdict !== 'healthy') return { groups, watched }
   return { groups, watched: await confirmOutsideLog(scope, watched.value, groups.value.at) }

@@ -3,12 +3,13 @@
 // broker, for any number of partitions. The second part of this file finds where logs have diverged since.
 import { compact, sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
+import { isGroupRunning } from '../model/contents.ts'
 import { type Known, valueOrSafeChoice } from '../model/known.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import {
   isLogRecreated,
   iterateSavedPartitions,
-  type SavedGroup,
+  type SavedGroupState,
   type SavedPartition,
   type SavedSurvey,
   type SavedTopic,
@@ -38,8 +39,9 @@ interface SavedSurveyRequest {
 const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null =>
   answer?.offset.known === true ? answer.offset.value : null
 
-const toSavedGroup = ({ group, offsets }: GroupOffsets): SavedGroup => ({
+const toSavedGroup = ({ group, state, offsets }: GroupOffsets): SavedGroupState => ({
   group,
+  hasMembers: isGroupRunning({ state }),
   offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
 })
 

@@ -188,7 +188,9 @@ describe('kdr verify', () => {
     await lab.clients.kafka.commitOffsets('behind', offsets, newDeadline())
     const behind = await verify('application')
     expect(having(behind, 'FAIL')).toEqual([
-      expect.stringMatching(/^lag: behind is \d+ records? behind, and that grows; it has no running consumer$/),
+      expect.stringMatching(
+        /^lag: behind is \d+ records? behind, and that grows; it has no members\. .*memberlessGroups$/,
+      ),
     ])
   })
 

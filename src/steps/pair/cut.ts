@@ -131,7 +131,7 @@ export const waitForConsumers = ({ incoming: { source } }: PairMove): Step =>
         .filter(([, group]) => isGroupRunning(group) && [...group.offsets].some(([{ topic }]) => moved.has(topic)))
         .map(([name]) => name)
       return groupsWithMembers.length === 0
-        ? { state: 'done', detail: 'no group has members' }
+        ? { state: 'done', detail: 'no group has members; a consumer that works without members may still be reading' }
         : { state: 'under-way', detail: `stop the consumers of ${joinTruncated(groupsWithMembers)}` }
     },
   })

@@ -197,6 +197,11 @@ const saveSizeLimits = (now: Survey, topics: readonly string[]) => {
   return topics.every((topic) => sizeLimits[topic] === getPairRecord(now).sizeLimits[topic]) ? null : { sizeLimits }
 }
 
+/** This is the last question before kdr takes a group without members for stopped. */
+const MEMBERLESS_WARNING =
+  'kdr cannot see consumers that work without group members, such as Flink jobs: ' +
+  'stop them first, or they read some records again after the switch'
+
 /** Builds the step that blocks writes to the source, and stores that as `isSourceClosed` in the state of the move. */
 export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown>[]): Step => {
   const {
@@ -239,6 +244,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
         : previewWriteBlock(source.cluster, writeBlock, toBlock, source.ports.platform.commands)),
       changes: [
         'producers cannot write until the switch; those with acks=0 lose their records without an error',
+        ...(kind === 'failover' ? [] : [MEMBERLESS_WARNING]),
         advise`before the switch, ${undo} takes this back`,
       ],
     }),

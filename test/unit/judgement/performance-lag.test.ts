@@ -135,6 +135,10 @@ describe('the consumer lag check', () => {
     expect(resultOf([...sampled([[1, 1]]), ...always], 'group-state')?.result).toBe('PASS')
   })
 
+  it('fails for a streams group that stays NotReady, although it has no lag', () => {
+    expect(resultOf(sampled([[1, 1]], 'NotReady'), 'group-state')?.result).toBe('FAIL')
+  })
+
   it('is unknown without samples', () => {
     expect(checkConsumerLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual([
       'UNKNOWN',

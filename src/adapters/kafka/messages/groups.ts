@@ -153,7 +153,10 @@ const GROUP_HEAD_FIELDS = {
   epoch: skipped(i32),
   assignmentEpoch: skipped(i32),
 }
-const ASSIGNMENT = skipped(struct({ topics: structs({ id: uuid, name: str, partitions: i32s }) }))
+const ASSIGNED_TOPICS = struct({ topics: structs({ id: uuid, name: str, partitions: i32s }) }).map(({ topics }) =>
+  topics.map(({ name }) => name),
+)
+const ASSIGNMENT = skipped(ASSIGNED_TOPICS)
 const MEMBER_FIELDS = { rack: skipped(str), epoch: skipped(i32), clientId: str, host: str, topics: arrayOf(str) }
 
 /** Groups of the new consumer protocol (KIP-848). */
@@ -168,9 +171,14 @@ export const ConsumerGroupDescribe = defineMembersMessage(
         instanceId: skipped(str),
         ...MEMBER_FIELDS,
         pattern: str,
-        assignment: ASSIGNMENT,
+        assigned: ASSIGNED_TOPICS,
         targetAssignment: ASSIGNMENT,
-      }),
+      }).map((members) =>
+        // Only its assignment shows which topics the pattern of a member has matched.
+        members.map(({ assigned, ...member }) =>
+          member.pattern ? { ...member, topics: [...member.topics, ...assigned] } : member,
+        ),
+      ),
       operations: skipped(i32),
     }),
   ),

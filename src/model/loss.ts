@@ -28,6 +28,11 @@ export interface LossFinding {
    * then not reported as `none`, but the run does not count as having missed its objective.
    */
   readonly unchecked?: string
+  /**
+   * Set if a broker was cut off from the quorum, and may have acknowledged writes with acks=1 that no witness can
+   * count. Such a finding measures nothing: it only limits what the others prove.
+   */
+  readonly onlyAcksAll?: true
   /** Describes what the witness has examined. */
   readonly by: string
 }
@@ -35,7 +40,7 @@ export interface LossFinding {
 export const buildLossFinding = (
   witness: LossFinding['witness'],
   by: string,
-  found: Partial<Pick<LossFinding, 'partitions' | 'isLowerBound' | 'doubts' | 'unchecked'>> = {},
+  found: Partial<Pick<LossFinding, 'partitions' | 'isLowerBound' | 'doubts' | 'unchecked' | 'onlyAcksAll'>> = {},
 ): LossFinding => ({ witness, partitions: {}, isLowerBound: false, doubts: [], by, ...found })
 
 export const sumLostRecords = (partitions: LostRecords): number =>
@@ -69,6 +74,8 @@ export type Loss = {
   readonly why: string | null
   /** The part of `records` whose partitions are known. */
   readonly partitions: LostRecords
+  /** Set if writes with acks=1 may be lost without being counted. */
+  readonly onlyAcksAll?: true
 } & (
   | { readonly kind: 'none' | 'exact' | 'at-least'; readonly records: number }
   | { readonly kind: 'unknown'; readonly records: null }
@@ -89,8 +96,11 @@ export const listCurrentFindings = (findings: readonly LossFinding[]): readonly 
   return findings.filter(({ witness }, index) => witness !== 'disks' || index === lastIndex)
 }
 
+const mergeAcksLimits = (all: readonly Pick<Loss, 'onlyAcksAll'>[]): Pick<Loss, 'onlyAcksAll'> =>
+  all.some(({ onlyAcksAll }) => onlyAcksAll) ? { onlyAcksAll: true } : {}
+
 const buildLoss = (
-  counted: Pick<Loss, 'why' | 'partitions'> & { readonly records: number },
+  counted: Pick<Loss, 'why' | 'partitions' | 'onlyAcksAll'> & { readonly records: number },
   isExact: boolean,
 ): Loss => {
   if (counted.records > 0) return { kind: isExact ? 'exact' : 'at-least', ...counted }
@@ -111,9 +121,10 @@ export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnes
     unchecked ? [...doubts, `not checked: ${unchecked}`] : doubts,
   )
   const why = unique(reasons).join('; ') || null
-  const isProven = isComplete && current.length > 0 && why === null && shortfalls.length === 0
+  const isMeasured = current.some(({ onlyAcksAll }) => !onlyAcksAll)
+  const isProven = isComplete && isMeasured && why === null && shortfalls.length === 0
   const isLowerBound = records > 0 && current.some((each) => each.isLowerBound)
-  return buildLoss({ records, why, partitions }, isProven && !isLowerBound)
+  return buildLoss({ records, why, partitions, ...mergeAcksLimits(current) }, isProven && !isLowerBound)
 }
 
 /** Adds up the losses of two incidents, which have lost different records. */
@@ -123,7 +134,7 @@ export const addLosses = (first: Loss, second: Loss): Loss => {
   const why = unique(compact([first.why, second.why])).join('; ') || null
   const records = (first.records ?? 0) + (second.records ?? 0)
   return buildLoss(
-    { records, why, partitions },
+    { records, why, partitions, ...mergeAcksLimits([first, second]) },
     [first, second].every(({ kind }) => kind === 'none' || kind === 'exact'),
   )
 }
@@ -134,3 +145,7 @@ export const isLossFound = ({ records, why }: Loss): boolean => Boolean(records)
 /** Formats the count, such as `at least 59 records`. Returns null if no record was counted. */
 export const formatLostRecords = ({ kind, records }: Loss): string | null =>
   records ? `${kind === 'at-least' ? 'at least ' : ''}${plural(records, 'record')}` : null
+
+/** Returns the words that follow the figure of a loss, if it may leave out writes with acks=1. */
+export const formatAcksLimit = ({ onlyAcksAll }: Pick<Loss, 'onlyAcksAll'>): string =>
+  onlyAcksAll ? ' with acks=all; writes with acks=1 to a cut-off broker may be lost' : ''

@@ -8,6 +8,7 @@
 import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
+import type { FailureCause } from './failure-causes.ts'
 import { isKnownAs, type Known, known, unknown, valueOr } from './known.ts'
 import type { PlatformLocation } from './location.ts'
 
@@ -209,16 +210,9 @@ export interface NodeOperator {
 /** A line of a node's log that kdr has recognised (src/survey/log-signals.ts). */
 export interface LogSignal {
   readonly kind:
-    | 'out-of-memory'
-    | 'disk-full'
-    | 'inconsistent-cluster-id'
-    | 'inconsistent-broker-id'
+    | FailureCause['signal']
     | 'node-exists'
-    | 'not-formatted'
-    | 'log-dir-failure'
     | 'corrupt-data'
-    | 'port-in-use'
-    | 'bad-configuration'
     | 'log-recovery'
     | 'controlled-shutdown'
     | 'started'
@@ -227,6 +221,8 @@ export interface LogSignal {
   readonly line: string
   /** The whole line, if `line` is shortened. */
   readonly fullLine?: string
+  /** The innermost exception of the stack trace below the line. */
+  readonly root?: string
 }
 
 export const getFullLine = ({ line, fullLine }: LogSignal): string => fullLine ?? line
@@ -396,6 +392,10 @@ export interface ClusterNode {
   readonly finalError?: string
   /** Set if a broker runs without serving, and has just logged that it has no file descriptors left. */
   readonly isOutOfFiles?: true
+  /** Set if a broker runs without serving, and has logged since its start that it does not reach the quorum. */
+  readonly hasLostQuorum?: true
+  /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
+  readonly servingErrors?: { readonly repeated: readonly string[]; readonly last: string }
 }
 
 /** Lists the nodes that have a role. The list is also empty if the nodes could not be read. */
@@ -651,5 +651,3 @@ export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[])
     (each) => !isKnownAs(each.state, 'running') || !isKnownAs(each.waiting, null) || hasOldRevision(each),
   )
 }
-
-export const OPEN_FILES_PATTERN = /Too many open files/

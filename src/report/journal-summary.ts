@@ -165,6 +165,7 @@ export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'
 export type FinishedRun = Extract<RunEvent, { readonly type: 'run.finished' }> & { readonly verdict: RunVerdict }
 
 export const describeFoundLoss = ({ loss }: JournalLineOf<'loss.found'>): string => {
+  if (loss.onlyAcksAll) return 'A broker is cut off from the quorum: writes to it with acks=1 may be lost'
   const found = decideLoss({ findings: [loss], isComplete: false })
   const records = formatLostRecords(found)
   if (records !== null) return `The disks lack ${records} of ${joinTruncated(Object.keys(found.partitions))}`

@@ -3,6 +3,7 @@
 import { compact, unique } from '../collections.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
+import { formatAcksLimit } from '../model/loss.ts'
 import { plural } from '../units.ts'
 import { capitalizeSentence, formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
 import { formatStepPosition } from './numbered-steps.ts'
@@ -72,7 +73,7 @@ const describeRpo = (loss: ReportLoss): string => {
   const { targetRecords, targetSeconds, accepted } = loss
   const target =
     targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
-  const summary = `${describeLostAmount(loss)}; target: ${target}`
+  const summary = `${describeLostAmount(loss)}${formatAcksLimit(loss)}; target: ${target}`
   if (accepted.length === 0) return summary
   const partitions = accepted.includes('all') ? 'every partition' : accepted.join(', ')
   return `${summary}; loss accepted for ${partitions}`

@@ -73,6 +73,8 @@ export interface ReportLoss {
   readonly seconds: number | null
   /** More may be lost than the run could count. */
   readonly atLeast?: boolean
+  /** Writes with acks=1 may be lost without being counted. */
+  readonly onlyAcksAll?: true
   /** The partitions whose loss the operator has accepted, or `all`. */
   readonly accepted: readonly string[]
 }

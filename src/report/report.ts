@@ -208,6 +208,7 @@ const computeLoss = (
     records: lostInDrill > 0 ? lostInDrill : provenLoss(loss.records || finished?.rpoRecords),
     seconds: provenLoss(finished?.rpoSeconds ?? lastLossWindow?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
+    ...(loss.onlyAcksAll && { onlyAcksAll: true }),
     ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict?.shortfalls.length
       ? { atLeast: true }
       : {}),
@@ -247,12 +248,12 @@ const formatSummary = (
 
 /** Returns the sentence about the loss, or null for a declined or refused run that has found none. */
 const describeLoss = (
-  { records, seconds, atLeast }: ReportLoss,
+  { records, seconds, atLeast, onlyAcksAll }: ReportLoss,
   finished: ReportRequest['finished'],
 ): string | null => {
   if (records) return `${atLeast ? 'At least ' : ''}${plural(records, 'record was', 'records were')} lost.`
   if (seconds) return `The records of ${formatSeconds(seconds)} were lost.`
-  if (records === 0 || seconds === 0) return 'No record was lost.'
+  if (records === 0 || seconds === 0) return `No record${onlyAcksAll ? ' written with acks=all' : ''} was lost.`
   if (finished === null) return 'It is not known yet whether records were lost.'
   return ['declined', 'refused'].includes(finished.outcome) ? null : 'kdr cannot tell whether records were lost.'
 }

@@ -1,65 +1,32 @@
-// Reads the logs of nodes for a survey, which is one reading of the cluster's state, and picks out the "signals": lines
-// of Kafka, ZooKeeper and the JVM that matter for a recovery, such as a full disk or a completed start. The patterns
-// come from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
+// Reads the logs of nodes, and picks out their signals.
 //
 // The caller names the parts of the survey that it needs (`wants`). `signals` reads the logs of the nodes that do not
 // serve, `all-signals` also those of serving brokers, and `stalls` those of brokers whose replicas do not catch up. The
 // other nodes keep their signals from the previous survey (`base`).
 import { groupBy, omitUndefined } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
+import { FAILURE_CAUSES, findFailureCause, OPEN_FILES_PATTERN } from '../model/failure-causes.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOr } from '../model/known.ts'
-import { type ClusterNode, getFullLine, isNodeDown, type LogSignal, OPEN_FILES_PATTERN } from '../model/node.ts'
+import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOrSafeChoice } from '../model/known.ts'
+import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, minutes, parseInstant, seconds } from '../units.ts'
-import { findFinalError, findRepeatedErrors } from './logged-errors.ts'
+import { findFinalError, findRepeatedErrors, findServingErrors } from './logged-errors.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
-import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
+import { HEADER_PATTERN, mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
 
 const STARTED_PATTERN = /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer nodeId=-?\d+\] Kafka Server started/
 
-/**
- * The pattern of each kind of signal. The first match wins, so causes come before `fatal`, which only says that the
- * process ended.
- */
-const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, Pick<RegExp, 'test'>])[] = [
-  ['out-of-memory', /java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime Environment/],
-  // The last alternative is how the JVM reports SIGBUS: the broker wrote to a memory-mapped index on a full disk.
-  [
-    'disk-full',
-    /No space left on device|Disk quota exceeded|InternalError: a fault occurred in an? (?:recent )?unsafe memory access operation/,
-  ],
-  // With ZooKeeper, a wrong cluster id is an exception at the start, from 3.7 on in MetaPropertiesEnsemble.verify. With
-  // KRaft, it is an error in every fetch response, which the broker logs without end.
-  ['inconsistent-cluster-id', /InconsistentClusterIdException|Invalid cluster\.id in: |INCONSISTENT_CLUSTER_ID/],
-  [
-    'inconsistent-broker-id',
-    /InconsistentBrokerIdException|Stored node id -?\d+ doesn't match previous node id|Configured (?:node|broker)\.id .{0,40}doesn't match stored/,
-  ],
+/** The signals that are not in `FAILURE_CAUSES`. The first match wins. */
+const EVENT_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
   // The broker's old registration still exists. With ZooKeeper that is /brokers/ids/N of the old session. With KRaft,
   // the broker retries until the old registration expires.
   [
     'node-exists',
     /Error while creating ephemeral at \/brokers\/ids\/|KeeperException\$NodeExistsException|DUPLICATE_BROKER_REGISTRATION/,
-  ],
-  ['not-formatted', /No readable meta\.properties files found|No `?meta\.properties`? found in /],
-  ['port-in-use', /Address already in use|Socket server failed to bind to/],
-  [
-    'bad-configuration',
-    /config\.ConfigException|in advertised listeners are already registered by broker|InconsistentBrokerMetadataException/,
-  ],
-  // These come from KafkaConfig, which checks that settings fit together, and from the JVM, which checks its options.
-  [
-    'bad-configuration',
-    /requirement failed: .{0,200}(?:[Ll]istener|process\.roles|controller\.quorum\.)|^Unrecognized (?:VM )?option|^Invalid (?:initial|maximum) heap size|^Initial heap size set to a larger value/,
-  ],
-  ['corrupt-data', { test: hasDamageSignature }],
-  [
-    'log-dir-failure',
-    /all log dirs in .{0,400} have failed|LogDirFailureChannel(?:\)|(?::\d+)? +- )|Too many open files|Failed to acquire lock on file \.lock|AccessDeniedException/,
   ],
   [
     'log-recovery',
@@ -94,13 +61,41 @@ const UNCAUGHT_PREFIX = 'Exception in thread "main" '
  */
 const MAX_MATCHED_CHARS = 10_000
 
+/** Kafka's hint for a wrong node id ends with removing all data. kdr does not pass it on. */
+const REMOVE_DATA_HINT_PATTERN = / If you moved your data, .*/
+
+const toQuote = (line: string): string => shortenLogLine(line.replace(REMOVE_DATA_HINT_PATTERN, ''))
+
 const toSignal = (kind: LogSignalKind, fullLine: string): LogSignal => {
-  const line = shortenLogLine(fullLine)
+  const line = toQuote(fullLine)
   return line === fullLine ? { kind, line } : { kind, line, fullLine }
 }
 
-const classifyLine = (line: string): LogSignalKind | null =>
-  SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
+const classifyLine = (line: string): LogSignalKind | null => {
+  const cause = FAILURE_CAUSES.find(({ pattern }) => pattern.test(line))?.signal
+  // A damaged file is one reason why a log directory fails.
+  if ((cause === undefined || cause === 'log-dir-failure') && hasDamageSignature(line)) return 'corrupt-data'
+  return cause ?? EVENT_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
+}
+
+/** The JVM gives the reason for these errors in the next line, without a stack trace. */
+const JVM_HEADING_PATTERN = /^Error occurred during initialization of VM|^Error: LinkageError /
+const MAX_TRACE_LINES = 500
+
+/** Finds the innermost exception of the stack trace below this line. The message of an exception may span lines. */
+const findRoot = (lines: readonly string[], index: number): string | undefined => {
+  const [line = '', ...below] = lines.slice(index, index + MAX_TRACE_LINES)
+  if (JVM_HEADING_PATTERN.test(line)) return below[0]?.trim() || undefined
+
+  let root: string | undefined
+  for (const [at, next] of below.entries()) {
+    const text = shortenLogLine(next.replaceAll('\0', ''))
+    const isException = CAUSE_PATTERN.test(text)
+    if (text.startsWith('Caused by: ') || (isException && at === 0 && !CAUSE_PATTERN.test(line))) root = text
+    else if (isException || HEADER_PATTERN.test(text)) break
+  }
+  return root
+}
 
 /**
  * Matches the line that precedes an error in the metadata log. The error itself names no file, so only this line shows
@@ -130,7 +125,7 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
   let followsFatal = false
   let heading: string | undefined
   let isFetchError = false
-  for (const rawLine of lines) {
+  for (const [index, rawLine] of lines.entries()) {
     // A line may quote a file of zeros.
     const text = shortenLogLine(rawLine.replaceAll('\0', ''), MAX_MATCHED_CHARS)
     const line = joinHeading(heading, text)
@@ -149,13 +144,15 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     isFetchError = INVALID_FETCH_PATTERN.test(line)
     if (kind === null || isLeadersDamage || (isFetchError && kind === 'corrupt-data')) continue
 
-    // Most container images run kafka-storage before the broker. On a bad setting that tool exits with just this one
+    // Most container images run kafka-storage before the broker. If that tool fails, it exits with just this one
     // line, so the line is also the fatal one.
-    if (kind === 'bad-configuration' && line.startsWith(UNCAUGHT_PREFIX)) signals.push(toSignal('fatal', line))
+    if (findFailureCause(kind)?.onlyIfFatal && line.startsWith(UNCAUGHT_PREFIX)) signals.push(toSignal('fatal', line))
 
     const last = signals.at(-1)
-    if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) signals.push(toSignal(kind, line))
-    else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push(toSignal(kind, line))
+    if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) {
+      const root = findRoot(lines, index)
+      signals.push({ ...toSignal(kind, line), ...(root !== undefined && { root: toQuote(root) }) })
+    } else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push(toSignal(kind, line))
     else if (kind === 'log-recovery') signals[signals.length - 1] = toSignal(kind, line)
   }
   return signals
@@ -197,27 +194,60 @@ export const listLogTimes = (lines: readonly string[], pattern: RegExp, now: Ins
  * Whether the node is out of file descriptors now. Only recent log lines count. If the problem persists there are some,
  * because Kafka logs the error continuously while a connection waits, and kdr's ping has just opened one.
  */
-const isOutOfFiles = (lines: readonly string[], { startedAt }: ClusterNode, now: Instant): boolean => {
-  // The times of log lines are read in whole seconds, so a line may seem up to a second older than its process.
-  const since = Math.max(now - MAX_CLOCK_SKEW_MS, (valueOr(startedAt, null) ?? 0) - seconds(1))
-  return listLogTimes(lines, OPEN_FILES_PATTERN, now).some((loggedAt) => loggedAt >= since)
-}
+const isOutOfFiles = (lines: readonly string[], node: ClusterNode, now: Instant): boolean =>
+  listLogTimes(lines, OPEN_FILES_PATTERN, now).some((at) => at >= limitToProcess(now - MAX_CLOCK_SKEW_MS, node))
+
+/** Moves a time forward to the start of the process. Lines are read in whole seconds, so they may seem 1 s older. */
+const limitToProcess = (since: Instant, { startedAt }: ClusterNode): Instant =>
+  startedAt.known && startedAt.value !== null ? Math.max(since, startedAt.value - seconds(1)) : since
 
 /** How far back kdr looks for repeated errors. A fetcher that gets no answer logs an error only every 30 s. */
 const REPEAT_WINDOW_MS = minutes(2)
 
-/** Finds the errors that the running process has repeated within `REPEAT_WINDOW_MS`. */
-const findRecentErrors = (lines: readonly string[], { startedAt }: ClusterNode, now: Instant) => {
+/** Returns the lines that the running process has logged within this time. */
+const listRecentLines = (lines: readonly string[], node: ClusterNode, now: Instant, window = REPEAT_WINDOW_MS) => {
   const zone = findLogZone(lines, now)
-  const since = Math.max(now - REPEAT_WINDOW_MS, (valueOr(startedAt, null) ?? 0) - seconds(1))
+  const since = limitToProcess(now - window, node)
   const firstRecentIndex = zone === undefined ? -1 : lines.findIndex((line) => (parseLogTime(line, zone) ?? 0) >= since)
-  const repeatedErrors = firstRecentIndex < 0 ? [] : findRepeatedErrors(lines.slice(firstRecentIndex))
+  return firstRecentIndex < 0 ? [] : lines.slice(firstRecentIndex)
+}
+
+const findRecentErrors = (lines: readonly string[], node: ClusterNode, now: Instant) => {
+  const repeatedErrors = findRepeatedErrors(listRecentLines(lines, node, now))
   return repeatedErrors.length === 0 ? {} : { repeatedErrors }
 }
 
-/** Finds errors to quote for a node that does not serve, in case no signal explains why. */
-const findUnknownErrors = (lines: readonly string[], node: ClusterNode, now: Instant) =>
-  isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, now)
+/** Nodes retry their requests to each other within seconds. An error between them that is older than this is over. */
+const RETRY_WINDOW_MS = seconds(10)
+
+const readServingErrors = (all: readonly string[], node: ClusterNode, now: Instant) =>
+  findServingErrors({
+    all,
+    recent: listRecentLines(all, node, now),
+    newest: listRecentLines(all, node, now, RETRY_WINDOW_MS),
+  })
+
+const QUORUM_UNREACHED_PATTERN =
+  /Unable to send a heartbeat|Client session timed out|\[(?:RaftManager|(?:Node|Broker)ToController).{0,300}(?:could not be established|due to .{0,30}timeout)/
+
+/** Whether the broker has failed to reach its quorum after a completed start, or for as far back as the lines go. */
+const hasLostQuorum = (lines: readonly string[]): boolean => {
+  const findLast = (pattern: RegExp) => lines.findLastIndex((line) => pattern.test(line))
+  const startedIndex = findLast(STARTED_PATTERN)
+  return startedIndex >= findLast(PROCESS_START_PATTERN) && findLast(QUORUM_UNREACHED_PATTERN) > startedIndex
+}
+
+/** Finds what the log of a node that does not serve shows beside its signals. */
+const findLoggedErrors = (lines: readonly string[], node: ClusterNode, now: Instant): Partial<ClusterNode> => ({
+  ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, now)),
+  ...(isOutOfFiles(lines, node, now) && { isOutOfFiles: true }),
+  ...(!isNodeDown(node) && hasLostQuorum(lines) && { hasLostQuorum: true }),
+})
+
+const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
+  const { isOutOfFiles: _a, hasLostQuorum: _b, repeatedErrors: _c, servingErrors: _d, finalError: _e, ...rest } = node
+  return rest
+}
 
 /** How many log lines are searched for signals. */
 const RUNNING_TAIL_LINES = 200
@@ -229,8 +259,6 @@ const STOPPED_TAIL_LINES = 5000
 
 /** How many lines are searched for a serving broker. It logs only once that it has stopped fetching a partition. */
 const SERVING_TAIL_LINES = 3000
-
-const OUT_OF_FILES = { isOutOfFiles: true } as const
 
 const isExitedVoter = (node: ClusterNode): boolean =>
   node.roles.some((role) => role === 'controller' || role === 'zookeeper') && isNodeDown(node)
@@ -252,7 +280,8 @@ export const readLogSignals = async (
   const previousNodes = base?.members.known ? base.members.value : []
   const findPrevious = ({ name, uid }: ClusterNode) =>
     previousNodes.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
-  const serving = valueOr(brokers, []).filter(
+  // If the brokers are unknown, none counts as serving, and so every log is read.
+  const serving = valueOrSafeChoice(brokers, []).filter(
     ({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable),
   )
   const findServing = ({ name, state }: ClusterNode) =>
@@ -268,23 +297,16 @@ export const readLogSignals = async (
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) {
-        const { isOutOfFiles, finalError } = findPrevious(node) ?? {}
-        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, finalError }) }
+        const { isOutOfFiles, hasLostQuorum, finalError } = findPrevious(node) ?? {}
+        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError }) }
       }
       const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
       const lines = await readNodeLog(context, node, tail)
-      const { isOutOfFiles: _, repeatedErrors: __, finalError: ___, ...withoutOldErrors } = node
-      const lacksFiles = isOutOfFiles(valueOr(lines, []), node, context.clock.now())
-      const errors = findUnknownErrors(valueOr(lines, []), node, context.clock.now())
-      return {
-        ...withoutOldErrors,
-        signals: mapKnown(lines, parseLogSignals),
-        ...errors,
-        ...(lacksFiles && OUT_OF_FILES),
-      }
+      const errors = lines.known && findLoggedErrors(lines.value, node, context.clock.now())
+      return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors }
     }
 
-    const { repeatedErrors: _, ...withoutOldErrors } = withKeptSignals
+    const withoutOldErrors = withoutLoggedErrors(withKeptSignals)
     // If this survey does not read the stalled replicas again, keep the errors that the previous survey found for them.
     const earlierErrors = wants('stalls') ? {} : omitUndefined({ repeatedErrors: findPrevious(node)?.repeatedErrors })
     if (!wants('all-signals') && !(await isStalled(broker.id))) return { ...withoutOldErrors, ...earlierErrors }
@@ -296,11 +318,14 @@ export const readLogSignals = async (
     const processStartIndex = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
     const currentLines = lines.value.slice(processStartIndex + 1)
     const hasStart = processStartIndex >= 0 || currentLines.some((line) => STARTED_PATTERN.test(line))
-    const replicaEvents = parseReplicaEvents(mergeCleanerLog(currentLines, valueOr(cleanerLines, []), hasStart))
+    const replicaEvents = parseReplicaEvents(
+      cleanerLines.known ? mergeCleanerLog(currentLines, cleanerLines.value, hasStart) : currentLines,
+    )
     const errors = (await isStalled(broker.id))
       ? findRecentErrors(currentLines, node, context.clock.now())
       : earlierErrors
-    return { ...withoutOldErrors, signals, replicaEvents, ...errors }
+    const servingErrors = readServingErrors(currentLines, node, context.clock.now())
+    return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...omitUndefined({ servingErrors }) }
   }
 
   const queues = [...groupBy(nodes.value, (node) => findServing(node) === undefined).values()]
@@ -329,7 +354,7 @@ const readNodeLog = (context: SurveyContext, node: ClusterNode, tail: number): P
   const { platform } = context.ports
   return readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
     // Docker and systemd report a node as pending while it waits for its restart.
-    const isRestarting = isKnownAs(node.state, 'pending') && valueOr(node.lastExit, null) !== null
+    const isRestarting = isKnownAs(node.state, 'pending') && node.lastExit.known && node.lastExit.value !== null
     const wasStopped = isKnownAs(node.state, 'stopped') || isRestarting
     const current = await platform.logs(node.name, { tail, previous: false, wasStopped }, signal)
     // A pod in a crash loop may have just restarted and not logged its error yet. Then read its previous log.

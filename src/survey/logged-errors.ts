@@ -3,7 +3,7 @@
 // the lines.
 import { groupBy } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import type { RepeatedError } from '../model/node.ts'
+import type { ClusterNode, RepeatedError } from '../model/node.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
 
 const MIN_REPEATS = 2
@@ -30,6 +30,8 @@ const LOGGER_PATTERN = / \([\w$]+(?:\.[\w$]+)+\)(?: \[[^\]]*\])?$/
 interface ErrorEntry {
   /** The message with its component, but without time and level. */
   readonly message: string
+  /** Whether its level is ERROR or FATAL. */
+  readonly isSevere: boolean
   /** The root cause: the last exception of its stack trace. */
   exception: string | null
 }
@@ -43,7 +45,7 @@ const parseErrorEntry = (line: string): ErrorEntry | null => {
 
   const isError =
     ERROR_LEVEL_PATTERN.test(header) || (CLUSTER_COMPONENT_PATTERN.test(message) && FAILURE_PATTERN.test(message))
-  return isError ? { message, exception: null } : null
+  return isError ? { message, isSevere: /\b(?:ERROR|FATAL)\b/.test(header), exception: null } : null
 }
 
 /** Lists the errors in these lines, each with the last exception of the stack trace that follows it. */
@@ -57,7 +59,7 @@ const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
       if (current !== null) entries.push(current)
     } else if (current !== null && !/^\s/.test(line)) current.exception = findException(line) ?? current.exception
   }
-  return entries
+  return entries.filter(({ exception }) => !CONSEQUENCE_PATTERN.test(exception ?? ''))
 }
 
 /** Shortens a message to its words. A long one usually has a whole request in parentheses, which is left out. */
@@ -85,11 +87,10 @@ const quoteEntry = ({ message, exception }: ErrorEntry): string =>
   exception === null ? summarizeMessage(message) : `${summarizeMessage(message).replace(/[.:]$/, '')}: ${exception}`
 
 /**
- * Finds the errors that occur several times in these lines, each in its latest form. Errors between the nodes of the
+ * Finds the errors that occur several times among these entries, each in its latest form. Errors between nodes of the
  * cluster come first, because clients cause many of the others. Then the most frequent comes first.
  */
-export const findRepeatedErrors = (lines: readonly string[]): readonly RepeatedError[] => {
-  const entries = listErrorEntries(lines).filter(({ exception }) => !CONSEQUENCE_PATTERN.test(exception ?? ''))
+const listRepeated = (entries: readonly ErrorEntry[]): readonly RepeatedError[] => {
   const repeated = [...groupBy(entries, toErrorKey).values()].flatMap((same) => {
     const latest = same.at(-1)
     return latest === undefined || same.length < MIN_REPEATS ? [] : [{ latest, count: same.length }]
@@ -100,6 +101,27 @@ export const findRepeatedErrors = (lines: readonly string[]): readonly RepeatedE
     .sort((a, b) => rank(b.latest) - rank(a.latest) || b.count - a.count)
     .slice(0, MAX_REPEATED_ERRORS)
     .map(({ latest }) => ({ text: quoteEntry(latest), leader: findLeader(latest) }))
+}
+
+export const findRepeatedErrors = (lines: readonly string[]): readonly RepeatedError[] =>
+  listRepeated(listErrorEntries(lines))
+
+/**
+ * Finds the errors of a broker that serves. Warnings do not count, because a healthy broker logs many. An error between
+ * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind.
+ */
+export const findServingErrors = (
+  lines: Readonly<Record<'all' | 'recent' | 'newest', readonly string[]>>,
+): ClusterNode['servingErrors'] => {
+  const listSevere = (some: readonly string[]) => listErrorEntries(some).filter(({ isSevere }) => isSevere)
+  const last = listSevere(lines.all).at(-1)
+  if (last === undefined) return undefined
+
+  const ongoing = new Set(listSevere(lines.newest).map(toErrorKey))
+  const current = listSevere(lines.recent).filter(
+    (entry) => !CLUSTER_COMPONENT_PATTERN.test(entry.message) || ongoing.has(toErrorKey(entry)),
+  )
+  return { repeated: listRepeated(current).map(({ text }) => text), last: quoteEntry(last) }
 }
 
 /** How many of the last lines can say why a process ended. */

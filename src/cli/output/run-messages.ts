@@ -11,7 +11,7 @@ import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
-import { formatLostRecords, isLossFound } from '../../model/loss.ts'
+import { formatAcksLimit, formatLostRecords, isLossFound } from '../../model/loss.ts'
 import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
 import { type FollowUp, formatFollowUp, isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
@@ -255,9 +255,10 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
   if (records !== null) {
     const target = started.rpoTargetRecords
     const isMissed = target !== null && judged.missedTargets.includes('rpo')
-    return isMissed ? `${records}; RPO ${plural(target, 'record')}: TARGET MISSED` : records
+    const count = `${records}${formatAcksLimit(loss)}`
+    return isMissed ? `${count}; RPO ${plural(target, 'record')}: TARGET MISSED` : count
   }
-  if (loss.kind === 'none') return 'none'
+  if (loss.kind === 'none') return `none${formatAcksLimit(loss)}`
   return loss.why !== null || isIncomplete(judged) ? 'not known' : 'not measured'
 }
 

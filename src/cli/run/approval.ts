@@ -44,6 +44,7 @@ import {
   listGateLines,
   type QuestionLayout,
 } from '../output/question.ts'
+import { getQuotedErrors } from '../output/quoted-errors.ts'
 import { type PromptDeps, TerminalPrompt } from './prompt.ts'
 
 /** Guards that no longer exist. `--force` still accepts their names, without effect. */
@@ -366,13 +367,14 @@ const createOperatorApprover = (deps: PrompterDeps, prompt: TerminalPrompt): App
       const showsPlan =
         earlierAnswer === null ? revision > shown.atQuestion || isNextUnlisted : revision > shown.anywhere
       shown.anywhere = revision
+      const printed = { ...gate, text: getQuotedErrors(deps.terminal).shorten(gate.text) }
       if (earlierAnswer !== null) {
-        prompt.print(formatAllowedChange(deps, { gate, plan, showsPlan }, earlierAnswer))
+        prompt.print(formatAllowedChange(deps, { gate: printed, plan, showsPlan }, earlierAnswer))
         return earlierAnswer
       }
 
       shown.atQuestion = revision
-      const dialog = { prompt, layout: deps, gate, plan, showsPlan, listed, signal }
+      const dialog = { prompt, layout: deps, gate: printed, plan, showsPlan, listed, signal }
       const answer = await (isYesNo(gate) ? askYesNo(dialog) : askChallenge(dialog))
       if (isYesNo(gate) && answer.answer === 'a')
         for (const change of laterChanges) if (listed.has(change)) approvedByAll.add(toGateText(change.gate))

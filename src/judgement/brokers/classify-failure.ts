@@ -1,27 +1,30 @@
 // Classifies why one broker has failed, and whether a restart helps, because a restart prolongs or hides some failures.
 // `classifyFailure` tries the rules of `FAILURE_RULES` in order. The rules for disks and logged errors are in
 // failure-rules.ts.
-//
-// The input is a survey, which is one reading of the cluster's state. A "node" is the pod, container or process that
-// runs the broker, and a "signal" is a line of its log that kdr has recognised. The arguments of `buildFailure` are the
-// kind of failure, whether a restart helps, the reason, the advice, and the source of the evidence.
 import { compact } from '../../collections.ts'
 import { advise, adviseDoctor, kdr, type Message, shellLine } from '../../model/advice.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { MEMORY_ADVICE, OPEN_FILES_ADVICE } from '../../model/failure-causes.ts'
+import { isKnownAs, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isWaitingFor } from '../survey-views.ts'
-import { findUnrecognisedError } from './exit-cause.ts'
+import {
+  findLoggedCause,
+  findUnrecognisedError,
+  hasExitedWithError,
+  listSignalsSinceStart,
+  quoteFatalError,
+} from './exit-cause.ts'
 import {
   type BrokerFailure,
   type BrokerFailureKind,
   buildFailure,
   classifyByDiskSpace,
   classifyByEmptyDisk,
-  classifyByFatalLine,
   classifyByLog,
   classifyByMissingIdentity,
   classifyByVolume,
+  classifyCause,
   classifyServingBroker,
   type FailureFacts,
   type FailureRule,
@@ -79,7 +82,7 @@ const UNSCHEDULABLE_ADVICE =
   'deleting the pod does not help while its volume affinity names a lost Kubernetes node'
 
 const describeKubernetesNode = ({ machine, nodeTrouble }: ClusterNode): string => {
-  const [name, trouble] = [valueOr(machine, null), valueOr(nodeTrouble, null)]
+  const [name, trouble] = [valueForDisplay(machine, null), valueForDisplay(nodeTrouble, null)]
   return name === null ? '' : ` (node ${compact([name, trouble]).join(': ')})`
 }
 
@@ -148,9 +151,9 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
 
 /** Classifies a broker whose node should run, but which the platform has not started yet. */
 const classifyPending: FailureRule = ({ node }) => {
-  const waiting = valueOr(node.waiting, null)
+  const waiting = valueForDisplay(node.waiting, null)
   // Between two restarts by the platform, the cause of the last exit still counts.
-  if (!isKnownAs(node.state, 'pending') || waiting?.reason === 'Restarting') return null
+  if (!isKnownAs(node.state, 'pending') || isWaitingFor(node, 'Restarting')) return null
   const reason = waiting === null ? '' : `: ${waiting.reason}: ${waiting.message}`
   return buildFailure(
     'scheduling',
@@ -172,7 +175,7 @@ const classifyByKubernetesNode = ({
   state,
 }: ClusterNode): BrokerFailure | null => {
   if (!nodeTrouble.known || nodeTrouble.value === null) return null
-  const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'
+  const where = valueForDisplay(kubernetesNode, null) ?? 'its Kubernetes node'
   const instead =
     `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: ` +
     'its pods are then scheduled elsewhere'
@@ -213,27 +216,24 @@ const classifyByOldRegistration: FailureRule = (facts) => {
     )
 
   const expired = hasQuorum(facts.survey) && facts.broker.registered.known && !facts.broker.registered.value
-  const instead = expired
-    ? 'the old registration has expired: a start succeeds now'
-    : 'wait until the old registration has expired'
+  const instead = expired ? 'the old registration has expired' : 'wait until the old registration has expired'
   return buildFailure('fatal-start-up', 'yes', signal.line, instead, getLogSource(facts))
 }
 
 const classifyByMemory: FailureRule = (facts) => {
   const { lastExit } = facts.node
-  const instead = 'raise the memory of the broker (heap or limit), otherwise it happens again'
-  const signal = findLogSignal(facts, 'out-of-memory')
-  if (signal !== undefined) return buildFailure('oom', 'yes', signal.line, instead, getLogSource(facts))
+  const logged = facts.signals.known ? findLoggedCause(facts.signals.value) : undefined
+  if (logged?.cause.kind === 'oom') return classifyCause(facts, logged.cause, logged.line)
   // A broker that has just restarted after an OOM kill still counts, because it will probably be killed again.
   const isJustStarted = facts.running && facts.status.status === 'starting'
-  if ((facts.running && !isJustStarted) || valueOr(lastExit, null)?.oomKilled !== true) return null
+  if ((facts.running && !isJustStarted) || !lastExit.known || lastExit.value?.oomKilled !== true) return null
   const because = `${isJustStarted ? 'started again after it was ' : ''}killed by the kernel because memory ran out`
-  return buildFailure('oom', isJustStarted ? 'wait' : 'yes', because, instead, lastExit.by)
+  return buildFailure('oom', isJustStarted ? 'wait' : 'yes', because, MEMORY_ADVICE, lastExit.by)
 }
 
 const CONNECTION_FAILURE_ADVICE = {
   certificate: 'renew its certificate before the restart: otherwise it may not start again',
-  'open-files': 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again',
+  'open-files': OPEN_FILES_ADVICE,
 } as const
 
 const classifyByConnections: FailureRule = ({ survey, broker }) => {
@@ -298,34 +298,41 @@ const classifyRunning: FailureRule = (facts) => {
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
 
+const UNREACHED_QUORUM_ADVICE =
+  'kdr sees a quorum, but not whether this broker reaches it: ' +
+  "if it exits again, check its network and the quorum's addresses in its settings"
+const FATAL_ERROR_ADVICE = 'repair the cause of that error: otherwise the broker dies at every start'
+
+/** Classifies a broker that has exited with a fatal error whose cause kdr does not know. */
+const classifyByFatalError: FailureRule = (facts) => {
+  if (!facts.signals.known) return null
+  const [signals, source] = [facts.signals.value, getLogSource(facts)]
+  const noQuorum = signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)))
+  if (noQuorum !== undefined)
+    return hasQuorum(facts.survey)
+      ? buildFailure('fatal-start-up', 'yes', noQuorum.line, UNREACHED_QUORUM_ADVICE, source)
+      : buildFailure('fatal-start-up', 'no', noQuorum.line, 'bring the metadata quorum back first', source)
+
+  const error = quoteFatalError(signals)
+  if (error === undefined) return null
+  return facts.everStarted
+    ? buildFailure('exited', 'yes', error, 'read the log lines before it: it may happen again', source)
+    : classifyCause(facts, { kind: 'fatal-start-up', advice: FATAL_ERROR_ADVICE }, error)
+}
+
+/** An unread log may name a cause that needs a repair, so kdr asks for that repair as if it had read one. */
+const classifyByUnreadLog: FailureRule = (facts) => {
+  const { node, signals } = facts
+  if (signals.known || !hasExitedWithError(node)) return null
+  const because = `${node.name} exited with an error, and kdr could not read its log`
+  return classifyCause(facts, { kind: 'exited', advice: 'read its log, and repair the cause' }, because)
+}
+
 /** Classifies a broker that has exited, by its last log lines and its exit status. */
 const classifyByExit: FailureRule = (facts) => {
   const { node } = facts
-  const exit = valueOr(node.lastExit, null)
-  const noQuorumSignal = facts.signals.find(
-    (signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)),
-  )
-  if (noQuorumSignal !== undefined)
-    return hasQuorum(facts.survey)
-      ? buildFailure('fatal-start-up', 'yes', noQuorumSignal.line, 'there is a quorum again', getLogSource(facts))
-      : buildFailure(
-          'fatal-start-up',
-          'no',
-          noQuorumSignal.line,
-          'bring the metadata quorum back first',
-          getLogSource(facts),
-        )
-
-  const fatal = findLogSignal(facts, 'fatal')
-  if (fatal !== undefined && !facts.everStarted) return classifyByFatalLine(facts, fatal)
-  if (fatal !== undefined)
-    return buildFailure(
-      'exited',
-      'yes',
-      fatal.line,
-      'read the log lines before it: it may happen again',
-      getLogSource(facts),
-    )
+  // Without an exit status the log decides, and without both the last case refuses the start.
+  const exit = valueOrSafeChoice(node.lastExit, null)
   if (exit?.signal === 'SIGKILL' || exit?.code === 137)
     return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
   if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
@@ -408,6 +415,8 @@ const FAILURE_RULES: readonly FailureRule[] = [
   classifyByOldRegistration,
   classifyByMemory,
   classifyRunningWithLog,
+  classifyByFatalError,
+  classifyByUnreadLog,
   classifyByExit,
 ]
 
@@ -459,8 +468,6 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
       buildUnknownFailure(status.because, broker.member.by)
     )
 
-  const allSignals = valueOr(node.signals, [])
-  const lastStartIndex = allSignals.findLastIndex((signal) => signal.kind === 'started')
   const running = node.state.value === 'running'
   const facts: FailureFacts = {
     survey,
@@ -468,8 +475,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
     node,
     status,
     running,
-    signals: allSignals.slice(lastStartIndex + 1),
-    everStarted: lastStartIndex >= 0,
+    signals: mapKnown(node.signals, listSignalsSinceStart),
+    everStarted: node.signals.known && node.signals.value.some(({ kind }) => kind === 'started'),
   }
   if (status.status === 'up') {
     const serving =

@@ -1,31 +1,70 @@
-// Finds the cause of a node's exit in its log. This works for brokers, controllers and ZooKeeper servers. A "signal" is
-// a log line that kdr has recognised (`LogSignal`).
-import { valueOr } from '../../model/known.ts'
+// Finds the cause of a failure in the log of a broker, controller or ZooKeeper server, and the words to quote for it.
+import { FAILURE_CAUSES, type FailureCause } from '../../model/failure-causes.ts'
 import { type ClusterNode, isNodeDown, type LogSignal } from '../../model/node.ts'
 import { hasDied } from '../survey-views.ts'
 
-/** Picks the last signal with a known cause, or else the last fatal line, which is the root of its stack trace. */
+/** Drops the signals up to the last completed start. Those errors did not stop the node. */
+export const listSignalsSinceStart = (signals: readonly LogSignal[]): readonly LogSignal[] =>
+  signals.slice(signals.findLastIndex(({ kind }) => kind === 'started') + 1)
+
+const stripCausedBy = (line: string): string => line.replace(/^Caused by: /, '')
+
+/** Quotes a line with the root of its stack trace, unless the line already has the root's message. */
+const quoteWithRoot = ({ line, root = line }: LogSignal): string =>
+  line.includes(stripCausedBy(root).replace(/^[\w.$]+: /, ''))
+    ? stripCausedBy(line)
+    : `${stripCausedBy(line)}, caused by ${stripCausedBy(root)}`
+
+export interface LoggedCause {
+  readonly cause: FailureCause
+  readonly line: string
+}
+
+/** Returns the known cause in these signals that comes first in `FAILURE_CAUSES`. */
+export const findLoggedCause = (signals: readonly LogSignal[], died = hasDied(signals)): LoggedCause | undefined =>
+  FAILURE_CAUSES.flatMap((cause) => {
+    const ofCause = signals.filter(({ kind }) => kind === cause.signal)
+    const signal = ofCause.findLast(({ root }) => root !== undefined) ?? ofCause.at(-1)
+    return signal === undefined || (cause.onlyIfFatal && !died) ? [] : [{ cause, line: quoteWithRoot(signal) }]
+  })[0]
+
+/** Matches the fatal lines that only say that the process gives up. */
+const GIVING_UP_PATTERN =
+  /Exiting Kafka due to|Fatal error during|Received a fatal error while|CancellationException|exiting abnormally|initialization of VM|Could not create the Java|A JNI error/
+
+/** Quotes the innermost exception of the first fatal error. Later ones come from the shutdown that it has begun. */
+export const quoteFatalError = (signals: readonly LogSignal[]): string | undefined => {
+  const roots = signals.flatMap(({ kind, line, root = line }) => (kind === 'fatal' ? [stripCausedBy(root)] : []))
+  return roots.find((root) => !GIVING_UP_PATTERN.test(root)) ?? roots.at(-1)
+}
+
+/** Picks the signal that best explains the exit of a node, with the words to quote as its line. */
 export const pickCauseSignal = (signals: readonly LogSignal[]): LogSignal | undefined => {
-  const causes = signals.filter(({ kind }) => !['started', 'log-recovery', 'controlled-shutdown'].includes(kind))
-  return causes.findLast(({ kind }) => kind !== 'fatal') ?? causes.at(-1)
+  const logged = findLoggedCause(signals, true)
+  if (logged !== undefined) return { kind: logged.cause.signal, line: logged.line }
+  const line = quoteFatalError(signals)
+  const other = signals.findLast(({ kind }) => kind === 'corrupt-data' || kind === 'node-exists')
+  return other ?? (line === undefined ? undefined : { kind: 'fatal', line })
 }
 
-/**
- * Returns the error at the end of the log, if the process has ended by itself with an error code. A code of 128 or more
- * means that the process was ended by a Unix signal.
- */
-export const findUnrecognisedError = (node: ClusterNode): string | undefined => {
-  const code = valueOr(node.lastExit, null)?.code ?? 0
-  return isNodeDown(node) && code > 0 && code < 128 ? node.finalError : undefined
+/** Whether the process is known to have ended by itself with an error. A Unix signal gives a code of 128 or more. */
+export const hasExitedWithError = (node: ClusterNode): boolean => {
+  if (!node.lastExit.known || !isNodeDown(node)) return false
+  const code = node.lastExit.value?.code ?? 0
+  return code > 0 && code < 128
 }
 
-/**
- * Returns the log line that says why the node has exited, if there is one. A client can make a working node log most of
- * these errors, so they count only if the log also says that the node died.
- */
+/** Returns the error at the end of the log of a process that has exited with an error code. */
+export const findUnrecognisedError = (node: ClusterNode): string | undefined =>
+  hasExitedWithError(node) ? node.finalError : undefined
+
+/** Returns the log line that says why the node has exited. Undefined if the log has none, or was not read. */
 export const findExitCause = (node: ClusterNode): string | undefined => {
-  const all = valueOr(node.signals, [])
-  const signals = all.slice(all.findLastIndex(({ kind }) => kind === 'started') + 1)
+  if (!node.signals.known) return undefined
+  const signals = listSignalsSinceStart(node.signals.value)
   if (hasDied(signals)) return pickCauseSignal(signals)?.line
-  return signals.findLast(({ kind }) => kind === 'out-of-memory')?.line ?? findUnrecognisedError(node)
+  // The JVM may end without a fatal line of Kafka when it gets no memory.
+  const logged = findLoggedCause(signals)
+  const lacksMemory = logged?.cause.kind === 'oom' || logged?.cause.kind === 'memory-maps'
+  return lacksMemory ? logged?.line : findUnrecognisedError(node)
 }

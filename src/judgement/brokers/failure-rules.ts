@@ -1,39 +1,33 @@
 // Defines what a broker failure is, and has the rules that classify one by the broker's disks and by its log.
 // classify-failure.ts puts these rules in order.
-//
-// The rules read a survey, which is one reading of the cluster's state. A "node" is the pod, container or process that
-// runs the broker, and a "signal" is a line of its log that kdr has recognised.
 
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { adviseByHand, FORMAT_IN_PLACE_ADVICE } from '../../model/damaged-files/table.ts'
 import { ENOUGH_FREE_BYTES, isDiskFull, lacksIdentity, mayBeUnmounted } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, mapKnown, valueOr } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, type LogSignal, type NodeVolume, OPEN_FILES_PATTERN } from '../../model/node.ts'
+import type { FailureCause, RepairCheck } from '../../model/failure-causes.ts'
+import { isKnownAs, type Known, mapKnown, valueForDisplay } from '../../model/known.ts'
+import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
 export type BrokerFailureKind =
+  | FailureCause['kind']
   | 'exited'
   | 'killed'
-  | 'oom'
-  | 'disk-full'
-  | 'fatal-start-up'
   | 'damaged-file'
   | 'log-recovery'
   | 'hung'
   | 'certificate'
-  | 'open-files'
   | 'flapping'
   | 'image'
   | 'scheduling'
   | 'scaled-down'
   | 'node'
   | 'network'
-  | 'volume'
-  | 'blank-disk'
   | 'no-identity'
   | 'running-unregistered'
   | 'healthy'
@@ -63,8 +57,8 @@ export interface FailureFacts {
   readonly node: ClusterNode
   readonly status: BrokerStatus
   readonly running: boolean
-  /** The recognised log lines since the broker last logged that it has started. Earlier errors did not stop it. */
-  readonly signals: readonly LogSignal[]
+  /** The signals since the broker's last completed start. */
+  readonly signals: Known<readonly LogSignal[]>
   /** Whether the log shows that the broker has finished a start. */
   readonly everStarted: boolean
 }
@@ -183,7 +177,7 @@ export const adviseFormatInPlace = (
   { clusterId }: Survey,
   getPlatformCommand?: (clusterId: string) => string | null,
 ): Message => {
-  const id = valueOr(clusterId, 'CLUSTER_ID')
+  const id = valueForDisplay(clusterId, 'CLUSTER_ID')
   const command = getPlatformCommand?.(id) ?? `kafka-storage format -t ${id} -c PROPERTIES_FILE`
   return advise`${FORMAT_IN_PLACE_ADVICE}: ${shellLine(`${command} --ignore-formatted`)}`
 }
@@ -314,8 +308,9 @@ interface RepairStatus {
 
 const REPAIR_UNKNOWN: RepairStatus = { repaired: null }
 
-export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined =>
-  facts.signals.findLast((signal) => signal.kind === kind)
+/** A signal is evidence for a cause. Its absence proves nothing unless `facts.signals` is known. */
+export const findLogSignal = ({ signals }: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined =>
+  signals.known ? signals.value.findLast((signal) => signal.kind === kind) : undefined
 export const getLogSource = (facts: FailureFacts): string => (facts.node.signals.known ? facts.node.signals.by : 'log')
 
 /**
@@ -327,8 +322,8 @@ export const isLocalPlatform = ({ survey }: Pick<FailureFacts, 'survey'>): boole
 const MIN_FREE_SHARE = 0.05
 
 /**
- * Checks that the disks have space again. If the log line is about a quota, the result is unknown, because the free
- * space of a file system does not show quotas.
+ * Checks that the disks have space again. If the log line is about a quota or about a file elsewhere, the result is
+ * unknown, because their free space shows neither.
  */
 const checkFreeSpace = ({ node }: FailureFacts, line: string): RepairStatus => {
   const sizes = listVolumeSizes(node).filter(isMeasured)
@@ -336,7 +331,8 @@ const checkFreeSpace = ({ node }: FailureFacts, line: string): RepairStatus => {
   if (fullest === undefined || sizes.length < node.volumes.length) return REPAIR_UNKNOWN
   const text = `${fullest.path} has ${formatBytes(fullest.usable)} free now`
   const enough = sizes.every(({ usable, total }) => usable >= ENOUGH_FREE_BYTES || usable >= total * MIN_FREE_SHARE)
-  return { repaired: enough && !/quota/i.test(line) ? true : null, detail: text }
+  const isElsewhere = / \/\w/.test(line) && !node.volumes.some(({ path }) => line.includes(path))
+  return { repaired: enough && !isElsewhere && !/quota/i.test(line) ? true : null, detail: text }
 }
 
 /** Checks that the cluster id on every directory is that of this cluster. */
@@ -349,6 +345,17 @@ const checkClusterId = ({ node, survey }: FailureFacts): RepairStatus => {
     return { repaired: false, detail: `the disk of the broker belongs to cluster ${foreignId.value}` }
   if (ids.length === 0 || ids.some((id) => !id.known) || !survey.clusterId.known) return REPAIR_UNKNOWN
   return { repaired: true, detail: 'the disk of the broker belongs to this cluster now' }
+}
+
+/** Matches the id that the disk had at the failed start. */
+const STORED_CLUSTER_ID_PATTERN = /(?:stored clusterId Some\(|but read )([\w-]+)/
+
+/** A disk of this cluster proves no repair if it was right all along, and the broker had reached another quorum. */
+const checkClusterIdRepair = (facts: FailureFacts, line: string): RepairStatus => {
+  const status = checkClusterId(facts)
+  const storedId = STORED_CLUSTER_ID_PATTERN.exec(line)?.[1]
+  const wasDiskForeign = storedId !== undefined && !isKnownAs(facts.survey.clusterId, storedId)
+  return status.repaired === true && !wasDiskForeign ? REPAIR_UNKNOWN : status
 }
 
 const checkFormatted = (facts: FailureFacts): RepairStatus => {
@@ -375,104 +382,26 @@ const checkBrokerId = ({ node, broker }: FailureFacts): RepairStatus => {
   }
 }
 
-/**
- * Checks that the port of the broker's listener is free again. For a broker on kdr's own machine it is, because an
- * earlier rule would have reported a busy port. For other machines, and for other ports such as that of JMX, the result
- * is unknown.
- */
-const checkPort = (facts: FailureFacts, line: string): RepairStatus => {
-  const isListenerPortFree =
-    /failed to bind to /.test(line) && isLocalPlatform(facts) && isKnownFalse(facts.broker.reachable)
-  return isListenerPortFree ? { repaired: true, detail: 'the port is free now' } : REPAIR_UNKNOWN
+const REPAIR_CHECKS: Readonly<Record<RepairCheck, (facts: FailureFacts, line: string) => RepairStatus>> = {
+  'free-space': checkFreeSpace,
+  'cluster-id': checkClusterIdRepair,
+  'broker-id': checkBrokerId,
+  formatted: checkFormatted,
 }
 
-/**
- * Checks that the log directories work again. For a broker on kdr's own machine it is enough that they exist, because
- * an earlier rule would have reported locks and missing permissions.
- */
-const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
-  // Open files were closed when the process ended.
-  if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(getFullLine(signal))))
-    return {
-      repaired: true,
-      detail: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again',
-    }
-
-  const { volumes } = facts.node
-  // A denied access to some other path is not repaired just because the log directories exist.
-  const isAboutLogDirs = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
-  const doAllExist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
-  return isAboutLogDirs && doAllExist && isLocalPlatform(facts)
-    ? { repaired: true, detail: 'the log directories exist and are writable' }
-    : REPAIR_UNKNOWN
-}
-
-interface LoggedCause {
-  readonly signal: LogSignal['kind']
+type RepairableCause = Pick<FailureCause, 'check' | 'endsWithProcess'> & {
   readonly kind: BrokerFailureKind
-  /** The line counts only if the broker also died of it, because clients can provoke such lines. */
-  readonly onlyIfFatal?: true
-  /** How to repair the cause. */
-  readonly instead: Message
-  /** Checks whether the cause has been repaired. Omitted if kdr cannot measure that. */
-  readonly measure?: (facts: FailureFacts, line: string) => RepairStatus
+  readonly advice: Message
 }
-
-const LOGGED_CAUSES: readonly LoggedCause[] = [
-  {
-    signal: 'disk-full',
-    kind: 'disk-full',
-    instead: 'free or add disk space first (never delete segments by hand)',
-    measure: checkFreeSpace,
-  },
-  {
-    signal: 'inconsistent-cluster-id',
-    kind: 'fatal-start-up',
-    instead: 'do not edit meta.properties: find out whether the disk or the quorum belongs to another cluster',
-    measure: checkClusterId,
-  },
-  {
-    signal: 'log-dir-failure',
-    kind: 'volume',
-    instead: 'check the disk, its mount and its permissions',
-    measure: checkLogDirs,
-  },
-  {
-    signal: 'inconsistent-broker-id',
-    kind: 'fatal-start-up',
-    onlyIfFatal: true,
-    instead: 'attach the disk that belongs to this broker id; do not edit meta.properties',
-    measure: checkBrokerId,
-  },
-  {
-    signal: 'not-formatted',
-    kind: 'blank-disk',
-    onlyIfFatal: true,
-    instead: 'format the disk with the cluster id (kafka-storage format)',
-    measure: checkFormatted,
-  },
-  {
-    signal: 'bad-configuration',
-    kind: 'fatal-start-up',
-    onlyIfFatal: true,
-    instead: 'correct the configuration that the log line names',
-  },
-  {
-    signal: 'port-in-use',
-    kind: 'fatal-start-up',
-    onlyIfFatal: true,
-    instead: 'find the process that uses the port: another incarnation of this broker may still run',
-    measure: checkPort,
-  },
-]
 
 /** Builds the failure for a logged cause. If kdr cannot measure the repair, it sets `confirm` to ask the operator. */
-const classifyCause = (
+export const classifyCause = (
   facts: FailureFacts,
-  { kind, instead, measure }: Omit<LoggedCause, 'signal' | 'onlyIfFatal'>,
-  { line }: LogSignal,
+  { kind, advice: instead, check, endsWithProcess }: RepairableCause,
+  line: string,
 ): BrokerFailure => {
-  const { repaired, detail: text } = measure?.(facts, line) ?? REPAIR_UNKNOWN
+  if (endsWithProcess) return buildFailure(kind, 'yes', line, instead, getLogSource(facts))
+  const { repaired, detail: text } = check === undefined ? REPAIR_UNKNOWN : REPAIR_CHECKS[check](facts, line)
   if (repaired === true) return buildFailure(kind, 'yes', line, text ?? null, getLogSource(facts))
   if (repaired === false)
     return buildFailure(
@@ -489,35 +418,23 @@ const classifyCause = (
 
 const FILE_CHECK_NOTE = 'kdr checks all files before the start, and offers to move damaged ones aside'
 
-/**
- * Reports a damaged file that the broker has logged. A full disk takes precedence, because it damages files again.
- * `unmeasured` means that the files do not show whether the damage was repaired.
- */
-const classifyByDamagedFile: FailureRule = (facts) => {
-  const logged = findLoggedDamage(facts.survey, facts.signals)
-  if (logged === null || findLogSignal(facts, 'disk-full') !== undefined) return null
+/** Reports a damaged file that the broker has logged. */
+const classifyByDamagedFile = (facts: FailureFacts, signals: readonly LogSignal[]): BrokerFailure | null => {
+  const logged = findLoggedDamage(facts.survey, signals)
+  if (logged === null) return null
   const { cause, unmeasured } = logged.damage
-  const byHand = adviseByHand(logged.damage) ?? cause
   return unmeasured === true
-    ? classifyCause(facts, { kind: 'damaged-file', instead: byHand }, { kind: 'corrupt-data', line: logged.line })
+    ? classifyCause(facts, { kind: 'damaged-file', advice: adviseByHand(logged.damage) ?? cause }, logged.line)
     : buildFailure('damaged-file', 'yes', `${cause}: ${logged.line}`, FILE_CHECK_NOTE, getLogSource(facts))
 }
 
-/** Reports the errors that a broker repeats at every start until their cause is repaired. */
+/** Reports the cause in the broker's log. A lack of memory is left to a later rule, since an empty disk matters more. */
 export const classifyByLog: FailureRule = (facts) => {
-  const damaged = classifyByDamagedFile(facts)
-  if (damaged !== null) return damaged
-  const died = findLogSignal(facts, 'fatal') !== undefined
-  for (const cause of LOGGED_CAUSES) {
-    const signal = findLogSignal(facts, cause.signal)
-    if (signal !== undefined && (died || !cause.onlyIfFatal)) return classifyCause(facts, cause, signal)
-  }
-  return null
+  if (!facts.signals.known) return null
+  const logged = findLoggedCause(facts.signals.value)
+  // A full disk damages files again, and a file that cannot be mapped only looks damaged.
+  const explainsDamage = logged?.cause.kind === 'disk-full' || logged?.cause.kind === 'memory-maps'
+  const damaged = explainsDamage ? null : classifyByDamagedFile(facts, facts.signals.value)
+  if (damaged !== null || logged === undefined || logged.cause.kind === 'oom') return damaged
+  return classifyCause(facts, logged.cause, logged.line)
 }
-
-const FATAL_LINE_ADVICE =
-  'read the log lines before it and repair their cause: otherwise the broker dies at every start'
-
-/** Reports any other log line that ended the broker before it was up. */
-export const classifyByFatalLine = (facts: FailureFacts, signal: LogSignal): BrokerFailure =>
-  classifyCause(facts, { kind: 'fatal-start-up', instead: FATAL_LINE_ADVICE }, signal)

@@ -2,6 +2,7 @@
 // StatefulSet is the cause.
 import { compact } from '../../collections.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
+import { findFailureCause } from '../../model/failure-causes.ts'
 import { valueForDisplay, valueOr, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown, type NodeRollout } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -30,9 +31,9 @@ const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
   const signals = valueOrSafeChoice(node.signals, [])
-  const hasRejectedSettings = signals.some(({ kind }) => kind === 'bad-configuration')
+  const hasRolloutCause = signals.some(({ kind }) => findFailureCause(kind)?.mayComeFromRollout)
   const hasNoOtherCause = signals.every((each) => each.kind === 'fatal' && !NO_QUORUM_PATTERN.test(getFullLine(each)))
-  if (!hasRejectedSettings && !(hasNoOtherCause && hasQuorum(now))) return null
+  if (!hasRolloutCause && !(hasNoOtherCause && hasQuorum(now))) return null
   return findFatalLine(node) ?? null
 }
 

@@ -172,7 +172,8 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
     return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
   if (isUnregistered(survey, broker)) {
     if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is recovering its logs` }
-    if (isJustStarted)
+    const hasServed = isKnownTrue(broker.reachable) && node.hasLostQuorum === true
+    if (isJustStarted && !hasServed)
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }
     if (isKnownTrue(broker.reachable))
       return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }

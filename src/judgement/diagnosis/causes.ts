@@ -2,24 +2,26 @@
 // from the same functions that a recovery uses, so the operator sees in advance what the recovery would find.
 import { compact, groupBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.ts'
-import { findExitCause } from '../brokers/exit-cause.ts'
+import { listCutOffBrokers } from '../brokers/cut-off.ts'
+import { findExitCause, findLoggedCause, listSignalsSinceStart } from '../brokers/exit-cause.ts'
 import type { BrokerFailure, BrokerFailureKind } from '../brokers/failure-rules.ts'
 import { NO_QUORUM_PATTERN } from '../brokers/rollouts.ts'
 import { describeRepeatedError, hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
-import { findLoggedDamage, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
 interface NodeCause {
   readonly node: string
   /** The broker's id. Null if the node is not a broker, or its id is not known. */
   readonly broker: number | null
-  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop'
+  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop' | 'cut-off'
   readonly because: string
   /** What to repair before the node starts, or null if kdr knows of nothing. */
   readonly advice: Message | null
@@ -39,22 +41,38 @@ const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): 
   const { kind, restart, because, instead, confirm } = failure
   if (KINDS_WITHOUT_CAUSE.includes(kind) || (instead === null && kind !== 'network')) return null
 
-  const damage = kind === 'damaged-file' ? findLoggedDamage(now, valueOr(node.signals, []))?.damage.cause : undefined
+  const damage =
+    kind === 'damaged-file' ? findLoggedDamage(now, valueForDisplay(node.signals, []))?.damage.cause : undefined
   const needsRepair = restart === 'no' || confirm === true || kind === 'oom'
   return { kind, because: damage ?? stripLogTimestamp(because), advice: needsRepair ? instead : null }
 }
 
-const findLoggedCause = (now: Survey, node: ClusterNode): Cause | null => {
-  const damage = findLoggedDamage(now, valueOr(node.signals, []))?.damage.cause
+const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
+  if (!node.signals.known) return null
+  const damage = findLoggedDamage(now, node.signals.value)?.damage.cause
   if (damage !== undefined) return { kind: 'damaged-file', because: damage, advice: null }
 
   const line = findExitCause(node)
-  return line === undefined ? null : { kind: 'exited', because: stripLogTimestamp(line), advice: null }
+  if (line === undefined) return null
+  const logged = findLoggedCause(listSignalsSinceStart(node.signals.value))
+  // An empty disk of a voter is for the recovery of the quorum to judge. Formatting it by hand can lose the metadata.
+  const hasAdvice = logged?.line === line && logged.cause.kind !== 'blank-disk'
+  return { kind: 'exited', because: stripLogTimestamp(line), advice: hasAdvice ? logged.cause.advice : null }
+}
+
+const findCutOff = (now: Survey, broker: number | null): Cause | null => {
+  if (broker === null || !hasFacts(now, 'brokers') || !listCutOffBrokers(now).includes(broker)) return null
+  const quorum = getKraftView(now) === null ? 'ZooKeeper' : 'the controllers'
+  return {
+    kind: 'cut-off',
+    because: `broker ${broker} may still acknowledge writes with acks=1, which Kafka deletes when it rejoins`,
+    advice: `stop it soon, or check and repair its network to ${quorum}`,
+  }
 }
 
 /** Detects that the platform starts the node again and again. Such a node may run at this moment. */
 const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): Cause | null => {
-  const restartCount = valueOr(node.restarts, 0)
+  const restartCount = valueForDisplay(node.restarts, 0)
   const isLooping =
     isWaitingFor(node, 'Restarting') ||
     isWaitingFor(node, 'CrashLoopBackOff') ||
@@ -71,7 +89,7 @@ const isVoter = ({ roles }: ClusterNode): boolean => roles.includes('controller'
 
 /** Whether voters are down and the quorum is lost. Every broker then logs that it cannot reach the quorum. */
 const areVotersMissing = (now: Survey): boolean =>
-  !hasQuorum(now) && valueOr(now.members, []).some((node) => isVoter(node) && isNodeDown(node))
+  !hasQuorum(now) && valueForDisplay(now.members, []).some((node) => isVoter(node) && isNodeDown(node))
 
 const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] => {
   const [broker = null] = listBrokersOnNodes(now, [node.name])
@@ -80,9 +98,10 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
 
   const classified = broker === null ? null : toBrokerCause(now, node, classifyFailure(now, broker))
   // An empty disk does not make a broker exit, so its log may show a second cause.
-  const logged = classified === null || classified.kind === 'blank-disk' ? findLoggedCause(now, node) : null
+  const logged = classified === null || classified.kind === 'blank-disk' ? findCauseInLog(now, node) : null
   const repeated = areVotersMissing(now) ? null : describeRepeatedError(node)
   const causes = compact<Cause>([
+    findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,
     classified,
@@ -97,7 +116,7 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
 
 /** Lists the causes that kdr can see for every broker, controller and ZooKeeper server that does not serve. */
 export const listNodeCauses = (now: Survey): readonly NodeCause[] =>
-  valueOr(now.members, [])
+  valueForDisplay(now.members, [])
     .filter((node) => node.roles.includes('broker') || isVoter(node))
     .flatMap((node) => listCausesOfNode(now, node))
 
@@ -106,17 +125,25 @@ const MAX_DESCRIBED_CAUSES = 3
 /** Removes digits, so that causes on different nodes match although their names, paths and counts differ. */
 const omitDigits = (text: string): string => text.replace(/\d+/g, '')
 
+/** The diagnosis has room only for short advice. A recovery prints the longer advice before it changes anything. */
+const KINDS_WITH_SHORT_ADVICE: readonly NodeCause['kind'][] = [
+  'oom',
+  'memory-maps',
+  'fatal-start-up',
+  'exited',
+  'cut-off',
+]
+
 const describeCause = (
   { node, kind, because, advice }: NodeCause,
   sameCause: readonly NodeCause[],
 ): readonly Message[] => {
   const others = sameCause.length === 0 ? '' : ` (likewise on ${joinTruncated(sameCause.map((each) => each.node))})`
-  const namesNode = kind === 'crash-loop' || kind === 'repeated-error'
-  // Show advice only where it is short. A recovery prints the longer advice before it changes anything.
-  const hasShortAdvice = kind === 'oom' || kind === 'fatal-start-up'
-  return namesNode
-    ? [`${because}${others}`]
-    : compact([`cause on ${node}${others}: ${because}`, hasShortAdvice && advice])
+  const namesNode = kind === 'crash-loop' || kind === 'repeated-error' || kind === 'cut-off'
+  return compact([
+    namesNode ? `${because}${others}` : `cause on ${node}${others}: ${because}`,
+    KINDS_WITH_SHORT_ADVICE.includes(kind) && advice,
+  ])
 }
 
 /**

@@ -1,15 +1,16 @@
 // Finds the problems that keep clients from working although the brokers may look healthy. They concern internal
-// topics, consumer groups, open transactions and slow brokers.
+// topics, consumer groups, open transactions, slow brokers and the errors that brokers log.
 //
 // `kdr diagnose` first judges the servers, and then adds these findings. No recovery depends on them. They change the
 // verdict in only one case: a consumer group has members, but its committed offset stays outside the log, which means
 // before the log start offset or after the log end offset.
 import { compact, groupBy, unique } from '../../collections.ts'
-import { joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import { joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientView, COORDINATOR_TOPICS, type GroupSample } from '../../model/client-view.ts'
 import { isGroupRunning, OFFSETS_TOPIC } from '../../model/contents.ts'
+import { hasFacts, type SurveyWith } from '../../model/facts.ts'
 import {
   type CommittedPosition,
   classifyOffset,
@@ -23,20 +24,15 @@ import {
   staysOutsideLog,
   type WatchedPosition,
 } from '../../model/group-progress.ts'
-import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import {
-  type Diagnosis,
-  findBrokerById,
-  isKafkaFailing,
-  listSurveyedBrokerIds,
-  type Survey,
-} from '../../model/survey.ts'
+import { type Diagnosis, findBrokerById, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural } from '../../units.ts'
 import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
 import { refusesWrites } from './rules.ts'
+import { describeServingErrors } from './serving-errors.ts'
 import { NO_USELESS_RESTART } from './warnings.ts'
 
 type ClientFindingKind =
@@ -44,6 +40,7 @@ type ClientFindingKind =
   | 'group-outside-log'
   | 'unresponsive-broker'
   | 'slow-broker'
+  | 'broker-errors'
   | 'coordinator-loading'
   | 'open-transaction'
   | 'group-stalled'
@@ -87,8 +84,7 @@ const formatSeconds = (length: Millis): string => formatDuration(Math.round(leng
 
 // Internal topics.
 
-const findOfflineTopics = ({ partitions }: Survey): readonly ClientFinding[] => {
-  if (!partitions.known) return []
+const findOfflineTopics = ({ partitions }: SurveyWith<'partitions'>): readonly ClientFinding[] => {
   return COORDINATOR_TOPICS.flatMap(({ topic, effect }): ClientFinding[] => {
     const rows = [...partitions.value.rowsOf(topic)]
     const offline = rows.filter((row) => refusesWrites(partitions.value, row)).length
@@ -106,9 +102,12 @@ const findOfflineTopics = ({ partitions }: Survey): readonly ClientFinding[] => 
  * Reports the internal topics that do not exist yet, and would need more replicas (`plannedReplicas`) than there are
  * brokers.
  */
-const findUncreatableTopics = (survey: Survey, { plannedReplicas }: ClientView): readonly ClientFinding[] => {
-  const brokerCount = listSurveyedBrokerIds(survey).length
-  const liveCount = valueOr(survey.brokers, []).filter(({ registered }) => !isKnownAs(registered, false)).length
+const findUncreatableTopics = (
+  survey: SurveyWith<'brokers'>,
+  { plannedReplicas }: ClientView,
+): readonly ClientFinding[] => {
+  const brokerCount = survey.brokers.value.length
+  const liveCount = survey.brokers.value.filter(({ registered }) => !isKnownAs(registered, false)).length
   return COORDINATOR_TOPICS.flatMap(({ topic, replicationKey, effect }): ClientFinding[] => {
     const replicas = plannedReplicas.get(topic) ?? 0
     if (replicas <= liveCount) return []
@@ -246,8 +245,12 @@ const findIdleGroups = (positions: readonly CommittedPosition[], commands: Kafka
  * --watch`, it must stand still for longer. Otherwise a consumer that commits rarely would be reported between any two
  * commits.
  */
-const findStalledGroups = ({ watched, watchedSince }: ClientView, commands: KafkaCommands): ClientFinding | null => {
-  const stalled = valueOr(watched, []).filter(
+const findStalledGroups = (
+  watched: readonly WatchedPosition[],
+  { watchedSince }: ClientView,
+  commands: KafkaCommands,
+): ClientFinding | null => {
+  const stalled = watched.filter(
     (each) => isStalled(each) && (each.since === watchedSince || hasMissedRareCommit(each)),
   )
   const [first] = stalled
@@ -270,15 +273,16 @@ const findStalledGroups = ({ watched, watchedSince }: ClientView, commands: Kafk
 const splitOutsidePositions = (sample: GroupSample, { watched }: ClientView) => {
   const outside = listPositionsOutsideLog(sample)
   const running = new Set(sample.groups.filter(isGroupRunning).map(({ group }) => group))
-  const ofMembers = valueOr(watched, []).filter(isOutsideLog)
+  const idle = outside.filter(({ group }) => !running.has(group))
+  if (!watched.known) return { stuck: [], resetting: outside.filter(({ group }) => running.has(group)), idle }
 
+  const ofMembers = watched.value.filter(isOutsideLog)
   const stuck = ofMembers.filter(staysOutsideLog)
   const [stuckGroups, watchedGroups] = [new Set(listGroupNames(stuck)), new Set(listGroupNames(ofMembers))]
-  const unconfirmed = watched.known ? ofMembers : outside.filter(({ group }) => running.has(group))
   return {
     stuck,
-    resetting: unconfirmed.filter(({ group }) => !stuckGroups.has(group)),
-    idle: outside.filter(({ group }) => !running.has(group) && !watchedGroups.has(group)),
+    resetting: ofMembers.filter(({ group }) => !stuckGroups.has(group)),
+    idle: idle.filter(({ group }) => !watchedGroups.has(group)),
   }
 }
 
@@ -309,9 +313,9 @@ const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): read
  * Reports transactions that have been open for long, but that their coordinator will end. hanging-transactions.ts finds
  * those that will never end. The `owner` of a transaction is its description by the coordinator.
  */
-const findLongTransactions = (survey: Survey, commands: KafkaCommands): ClientFinding | null => {
+const findLongTransactions = (survey: SurveyWith<'transactions'>, commands: KafkaCommands): ClientFinding | null => {
   const hanging = new Set(listHangingTransactions(survey))
-  const longOpen = valueOr(survey.transactions, [])
+  const longOpen = survey.transactions.value
     .flatMap((each) => (each.owner === undefined || hanging.has(each) ? [] : [{ ...each, ...each.owner }]))
     .filter(({ startedAt }) => survey.takenAt - startedAt > LONG_TRANSACTION_MS)
     .sort((a, b) => a.startedAt - b.startedAt)
@@ -341,8 +345,8 @@ const findLongTransactions = (survey: Survey, commands: KafkaCommands): ClientFi
 }
 
 /** Reports long transactions before Kafka 3.0, where only the partition leaders describe them, without their id. */
-const findUnnamedTransactions = ({ transactions, takenAt }: Survey): ClientFinding | null => {
-  const long = valueOr(transactions, [])
+const findUnnamedTransactions = ({ transactions, takenAt }: SurveyWith<'transactions'>): ClientFinding | null => {
+  const long = transactions.value
     .flatMap(({ lastRecordAt, ...each }) =>
       lastRecordAt === undefined || each.hangs !== false ? [] : [{ ...each, age: takenAt - lastRecordAt }],
     )
@@ -407,6 +411,13 @@ const findSlowBroker = (
   return { ...finding, text, advice: `${check} If it needs a restart:`, command }
 }
 
+const findBrokerErrors = (survey: SurveyWith<'brokers'>, { because }: Diagnosis): ClientFinding | null => {
+  const errors = describeServingErrors(survey, spellCommands(because))
+  if (errors === null) return null
+  const advice = 'kdr cannot tell whether clients suffer from that. Read the log of the broker.'
+  return { kind: 'broker-errors', names: errors.brokers.map(String), text: errors.text, advice, command: null }
+}
+
 /**
  * Collects all findings about clients. While Kafka itself fails, it reports only the internal topics, because the other
  * findings would be consequences of that failure.
@@ -417,20 +428,22 @@ export const judgeClients = (
   view: ClientView,
   { commands, hasPlatform }: { readonly commands: KafkaCommands; readonly hasPlatform: boolean },
 ): ClientReport => {
-  const offline = findOfflineTopics(survey)
-  const uncreatable = findUncreatableTopics(survey, view)
+  // The diagnosis of the servers names the facts of the survey that are unread, and `listUnseenGroups` the others.
+  const offline = hasFacts(survey, 'partitions') ? findOfflineTopics(survey) : []
+  const uncreatable = hasFacts(survey, 'brokers') ? findUncreatableTopics(survey, view) : []
   if (isKafkaFailing(diagnosis)) return { findings: [...offline, ...uncreatable], notSeen: [] }
 
-  const sample = valueOr(view.groups, null)
+  const sample = view.groups.known && view.groups.value
   const outside = sample && splitOutsidePositions(sample, view)
   const findings = compact([
     ...offline,
     outside && findStuckGroups(outside.stuck, commands),
     findSlowBroker(survey, diagnosis, view, hasPlatform),
     sample && findLoadingCoordinators(sample),
-    findLongTransactions(survey, commands),
-    findUnnamedTransactions(survey),
-    findStalledGroups(view, commands),
+    hasFacts(survey, 'brokers') && findBrokerErrors(survey, diagnosis),
+    hasFacts(survey, 'transactions') && findLongTransactions(survey, commands),
+    hasFacts(survey, 'transactions') && findUnnamedTransactions(survey),
+    view.watched.known && findStalledGroups(view.watched.value, view, commands),
     outside && findResettingGroups(outside.resetting, commands),
     outside && findIdleGroups(outside.idle, commands),
     ...uncreatable,

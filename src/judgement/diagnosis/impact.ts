@@ -1,10 +1,13 @@
 // Computes how a failure affects clients. It counts the partitions that have no leader, refuse writes with acks=all, or
 // lack replicas, and names their topics.
+
+import { nameBrokers } from '../../model/broker-names.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { type Diagnosis, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
+import { listCutOffBrokers } from '../brokers/cut-off.ts'
 import { findConnectionFailure, getBrokerStatus, isOutOfService } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { isMisadvertised } from '../survey-views.ts'
@@ -92,8 +95,9 @@ const isHarmless = ({ verdict, incidents }: DiagnosisSummary): boolean =>
 
 type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents'>
 
-/** Findings that may affect no client, because kdr cannot tell whether the group or topic is in use. */
+/** Findings that may affect no client, because kdr cannot tell whether a client needs what has failed. */
 const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
+  'broker-errors',
   'group-may-reset',
   'idle-group-outside-log',
   'internal-topic-not-creatable',
@@ -127,13 +131,13 @@ const describeNoImpact = (
 
 const NO_QUORUM_IMPACT = 'not known: without a quorum, brokers report an old state and no partition gets a new leader'
 
-/** Computes the impact on clients. Each partition counts once, by its worst problem. */
-export const computeClientImpact = (
-  survey: Survey,
+/** Counts each partition once, by its worst problem. */
+const computePartitionImpact = (
+  survey: SurveyWith<'brokers'>,
   diagnosis: DiagnosisSummary,
-  findings: readonly ClientFinding[] = [],
+  findings: readonly ClientFinding[],
 ): ClientImpact => {
-  const ids = listSurveyedBrokerIds(survey)
+  const ids = listAllBrokerIds(survey)
   const status = new Map(ids.map((id) => [id, getBrokerStatus(survey, id).status]))
   const areAllDown = ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung')
   const isAnswering = doesBrokerAnswer(survey)
@@ -146,7 +150,7 @@ export const computeClientImpact = (
   const table = survey.partitions.value
   const outOfService = new Set(ids.filter((id) => isOutOfService(survey, id)))
   const unreachableForClients = new Set(
-    valueOr(survey.brokers, []).flatMap((broker) =>
+    survey.brokers.value.flatMap((broker) =>
       isMisadvertised(broker) || findConnectionFailure(survey, broker.id) !== null ? [broker.id] : [],
     ),
   )
@@ -182,5 +186,25 @@ export const computeClientImpact = (
     refusingWrites: counts.get('refusingWrites') ?? 0,
     underReplicated: counts.get('underReplicated') ?? 0,
     topics: topicsWorstFirst,
+  }
+}
+
+export const computeClientImpact = (
+  survey: Survey,
+  diagnosis: DiagnosisSummary,
+  findings: readonly ClientFinding[] = [],
+): ClientImpact => {
+  if (!hasFacts(survey, 'brokers')) {
+    const why = survey.partitions.known ? explainUnread(survey, 'brokers').unknown : survey.partitions.why
+    return buildUncountedImpact('unknown', `not known: ${why}`)
+  }
+
+  const cutOff = listCutOffBrokers(survey)
+  if (cutOff.length === 0) return computePartitionImpact(survey, diagnosis, findings)
+  const impact = computePartitionImpact(survey, diagnosis, [])
+  return {
+    ...impact,
+    level: 'affected',
+    text: `writes with acks=1 to ${nameBrokers(cutOff)} may be lost; ${impact.text}`,
   }
 }

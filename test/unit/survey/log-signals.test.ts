@@ -84,7 +84,7 @@ describe('a single log line', () => {
     ],
     ['log-dir-failure', '[..] ERROR Shutdown broker because all log dirs in /data have failed (kafka.log.LogManager)'],
     [
-      'log-dir-failure',
+      'directory-locked',
       'org.apache.kafka.common.KafkaException: Failed to acquire lock on file .lock in /data. A Kafka instance in another process or thread is using this directory.',
     ],
     ['port-in-use', 'Caused by: java.net.BindException: Address already in use'],

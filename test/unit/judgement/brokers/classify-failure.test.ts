@@ -302,7 +302,7 @@ const bound = line(
 const stranger = line(
   down,
   'inconsistent-cluster-id',
-  'InconsistentClusterIdException: The Cluster ID A does not match B',
+  'InconsistentClusterIdException: The Cluster ID A does not match stored clusterId Some(B)',
 )
 const otherId = line(
   down,
@@ -355,14 +355,14 @@ const REPAIRS: readonly (readonly [string, Survey, 'yes' | 'no' | 'ask'])[] = [
     'no',
   ],
   ['an unformatted disk that is unreadable', changeVolume(bare, 'kafka2', { clusterId: UNKNOWN_VALUE }), 'ask'],
-  ['a busy port that is free now', bound, 'yes'],
+  ['a port that was busy, which kdr has not bound as the broker would', bound, 'ask'],
   ['a busy port that kdr could not check', inDocker(bound), 'ask'],
   [
     'a busy port that is not a Kafka listener',
     line(down, 'port-in-use', 'java.net.BindException: Address already in use'),
     'ask',
   ],
-  ['a directory that can be written now', locked, 'yes'],
+  ['a directory that only kdr is known to be able to write', locked, 'ask'],
   ['a directory that kdr could not check', inDocker(locked), 'ask'],
   [
     'an unreadable file outside the log dirs',

@@ -1,6 +1,9 @@
 // The diagnosis names why a node has exited, as a run would, before any start.
 import { expect, it } from 'vitest'
+import { getQuotedErrors } from '../../../../src/cli/output/quoted-errors.ts'
+import { openTerminal } from '../../../../src/cli/terminal.ts'
 import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
+import { spellCommands } from '../../../../src/model/advice.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
@@ -14,6 +17,7 @@ import {
   changeVolume,
   makeHealthySurvey,
   makeNode,
+  UNKNOWN_VALUE,
   withDeadBroker,
 } from '../../../helpers/survey.ts'
 
@@ -86,4 +90,92 @@ it('the diagnosis of a complete loss names the crash loop of containers that wer
 it("the diagnosis does not blame a killed broker's exit on a configuration error that a client had earlier caused in its log", () => {
   const survey = crash(makeHealthySurvey(), [2], exitWith([BAD_SETTING], 137))
   expect(diagnoseCluster(survey).because).toBe('broker 2 (kafka2) is stopped')
+})
+
+const DIR_FAILED = 'ERROR Error while creating log for pay-0 in dir /data (kafka.server.LogDirFailureChannel)'
+const HALTED = 'ERROR Shutdown broker because all log dirs in /data have failed (kafka.log.LogManager)'
+const FRAME = '\tat kafka.Kafka.main(Kafka.scala)'
+const BIND_FAILED = 'org.apache.kafka.common.KafkaException: Socket server failed to bind to 10.1.1.1:443'
+const NO_LEVEL = 'java.lang.IllegalArgumentException: No MetadataVersion with feature level'
+
+it.each([
+  {
+    lines: [
+      DIR_FAILED,
+      'java.io.IOException: Map failed',
+      FRAME,
+      'Caused by: java.lang.OutOfMemoryError: Map failed',
+      HALTED,
+    ],
+    quote: 'Map failed',
+    advice: /vm\.max_map_count/,
+  },
+  {
+    lines: [DIR_FAILED, 'java.io.IOException: Input/output error', FRAME, HALTED],
+    quote: 'Input/output error',
+    advice: /check the disk/,
+  },
+  {
+    lines: [DIR_FAILED, 'java.nio.file.AccessDeniedException: /var/lib/kafka/kafka2/pay-0', HALTED],
+    quote: 'AccessDeniedException',
+    advice: /user that runs Kafka/,
+  },
+  { lines: [FATAL, `${NO_LEVEL} 30`], quote: 'level 30', advice: /older than the cluster's metadata/ },
+  { lines: [FATAL, `${NO_LEVEL} 1.`], quote: 'level 1.', advice: /^repair the cause/ },
+  {
+    lines: [
+      FATAL,
+      `${BIND_FAILED}: Cannot assign requested address.`,
+      'Caused by: java.net.BindException: Cannot assign requested address',
+    ],
+    quote: 'Cannot assign requested address',
+    advice: /setting listeners, or/,
+  },
+  { lines: [FATAL, `${BIND_FAILED}: Permission denied.`], quote: 'Permission denied', advice: /^repair the cause/ },
+  {
+    lines: [
+      FATAL,
+      "java.lang.RuntimeException: Stored node id 2 doesn't match previous node id 7 in /d. If you moved your data, you should remove all data",
+    ],
+    quote: 'previous node id 7',
+    advice: /back to the id on the disk, or attach/,
+  },
+  {
+    lines: [
+      FATAL,
+      'java.lang.RuntimeException: two',
+      'lines',
+      FRAME,
+      `Caused by: ${UNKNOWN_ERROR}`,
+      FATAL,
+      'java.lang.NullPointerException',
+    ],
+    quote: UNKNOWN_ERROR,
+    advice: /^repair the cause/,
+  },
+  {
+    lines: ['Error occurred during initialization of VM', 'Too small maximum heap'],
+    quote: 'Too small maximum heap',
+    advice: /^repair the cause/,
+  },
+])('quotes the root cause $quote once, and asks whether it was repaired', ({ lines, quote, advice }) => {
+  const survey = crash(makeHealthySurvey(), [2], exitWith(lines))
+  expect(classifyFailure(survey, 2)).toMatchObject({ confirm: true, instead: expect.stringMatching(advice) })
+  const because = spellCommands(diagnoseCluster(survey).because)
+  expect(because.split(quote), because).toHaveLength(2)
+  expect(because).not.toContain('remove all data')
+})
+
+it('asks about the repair of a broker that exited with an error if its log cannot be read', () => {
+  const survey = crash(makeHealthySurvey(), [2], { ...exitWith([]), signals: UNKNOWN_VALUE })
+  expect(classifyFailure(survey, 2)).toMatchObject({ restart: 'yes', confirm: true })
+})
+
+it.each([false, true])('the screen refers back to an error that it has shown, except with -v (%s)', (verbose) => {
+  const errors = getQuotedErrors(openTerminal({ color: false, quiet: false, verbose }, 'text', process))
+  errors.learn(crash(makeHealthySurvey(), [2], exitWith([FATAL, BAD_SETTING])))
+  const question = `it died of: ${BAD_SETTING}`
+  expect(errors.shorten(question)).toBe(question)
+  errors.markShown(`cause on kafka2: ${BAD_SETTING}`)
+  expect(errors.shorten(question)).toBe(verbose ? question : 'it died of: the error of kafka2 above')
 })

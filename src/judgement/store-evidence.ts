@@ -72,12 +72,8 @@ export const describeLostSchemas = ({ backup, versions }: LostSchemas): string =
   `the registry lacks ${plural(versions.length, 'schema')} that ${backup} has: ${joinTruncatedBy(versions, describeSchemaVersion, 3)}`
 
 /** Returns the arguments after `kdr` that restore these schemas. */
-export const toSchemaRestoreCommand = ({ backup }: LostSchemas): readonly string[] => [
-  'recover',
-  'schema-registry',
-  '--backup',
-  backup,
-]
+export const toSchemaRestoreCommand = ({ backup }: LostSchemas) =>
+  ['recover', 'schema-registry', '--backup', backup] as const
 
 type StoreFinding =
   | { readonly kind: 'reset'; readonly reset: ClusterReset }

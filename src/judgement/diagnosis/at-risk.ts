@@ -311,14 +311,14 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
       ? RULE_NOT_APPLICABLE
       : ruleUnknown(`hanging transactions: ${transactions.why}`)
 
-  const hanging = listProvenHanging(survey)
+  const hanging = listProvenHanging(transactions.value)
   const [first] = hanging
   if (first !== undefined) {
     const match = ruleMatches(AT_RISK, describeHangingTransactions(hanging), transactions.by)
     return { ...match, scenario: 'partitions', byHand: adviseTransactionAbort(first), doNot: [NO_USELESS_RESTART] }
   }
 
-  const [unclear] = listHangingTransactions(survey)
+  const [unclear] = listHangingTransactions(transactions.value)
   if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
   const why = 'no coordinator reports it, or kdr may not DESCRIBE its transactional id'
   return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)

@@ -314,7 +314,7 @@ const listUnseenGroups = (survey: Survey, { groups, watched }: ClientView): read
  * those that will never end. The `owner` of a transaction is its description by the coordinator.
  */
 const findLongTransactions = (survey: SurveyWith<'transactions'>, commands: KafkaCommands): ClientFinding | null => {
-  const hanging = new Set(listHangingTransactions(survey))
+  const hanging = new Set(listHangingTransactions(survey.transactions.value))
   const longOpen = survey.transactions.value
     .flatMap((each) => (each.owner === undefined || hanging.has(each) ? [] : [{ ...each, ...each.owner }]))
     .filter(({ startedAt }) => survey.takenAt - startedAt > LONG_TRANSACTION_MS)

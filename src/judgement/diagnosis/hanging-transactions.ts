@@ -1,8 +1,8 @@
 // Finds transactions that will never end: they are open on a partition, but their coordinator does not list that
 // partition. This happens when an unclean election loses a transaction marker (KIP-704, KAFKA-20716). Consumers with
 // read_committed cannot read past them.
-import { valueOr } from '../../model/known.ts'
-import type { OpenTransaction, Survey } from '../../model/survey.ts'
+
+import type { OpenTransaction } from '../../model/survey.ts'
 
 /** States in which the coordinator will still end the transaction (TransactionState). */
 const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set([
@@ -14,18 +14,17 @@ const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set([
 
 /**
  * Lists the hanging transactions, by the same rule as Kafka's TransactionsCommand.filterHangingTransactions. The list
- * includes the `unclear` ones, whose coordinator kdr may lack the permission to ask. It is empty if the transactions
- * were not read, so check `transactions.known` first. If `hangs` is not set, the state at the coordinator alone
- * decides.
+ * includes the `unclear` ones, whose coordinator kdr may lack the permission to ask. If `hangs` is not set, the
+ * state at the coordinator alone decides.
  */
-export const listHangingTransactions = ({ transactions }: Survey): readonly OpenTransaction[] =>
-  valueOr(transactions, []).filter(({ hangs, state }) =>
+export const listHangingTransactions = (transactions: readonly OpenTransaction[]): readonly OpenTransaction[] =>
+  transactions.filter(({ hangs, state }) =>
     hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false,
   )
 
 /** Lists the transactions that certainly hang. It omits those whose coordinator kdr may lack the permission to ask. */
-export const listProvenHanging = (now: Survey): readonly OpenTransaction[] =>
-  listHangingTransactions(now).filter(({ hangs }) => hangs !== 'unclear')
+export const listProvenHanging = (transactions: readonly OpenTransaction[]): readonly OpenTransaction[] =>
+  listHangingTransactions(transactions).filter(({ hangs }) => hangs !== 'unclear')
 
 export const describeHangingTransactions = ([one, ...others]: readonly Omit<OpenTransaction, 'state'>[]): string => {
   const first = `a transaction of producer ${one?.producerId} hangs on ${one?.partition} since offset ${one?.openSince}`

@@ -16,6 +16,7 @@ import {
 } from '../../judgement/plans/stalled-replicas.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { findCoordinationProblem } from '../../steps/brokers/failed-broker.ts'
 import { plural } from '../../units.ts'
@@ -41,7 +42,9 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
   const needed = ['members', 'brokers', 'partitions', 'lagging'] as const
   if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
 
-  const [hanging, lagging] = [listProvenHanging(now), explainLaggingReplicas(now)]
+  // Other findings are repaired without the transactions. If there are none, the answer below is `unknown`.
+  const hanging = listProvenHanging(valueOrSafeChoice(now.transactions, []))
+  const lagging = explainLaggingReplicas(now)
   const findings = [
     ...lagging.filter(({ isProven }) => isProven),
     ...listDeadCleaners(now),
@@ -62,7 +65,7 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
       hint: adviseOnUnknown(now.transactions),
     }
   // No transaction is proven to hang, so any that this list still has is only a suspect.
-  const [unclear] = listHangingTransactions(now)
+  const [unclear] = listHangingTransactions(now.transactions.value)
   if (unclear !== undefined) return describeUnclear(unclear)
   if (ifNeeded) return { target: { brokers, because: 'no partition is stuck any more, so kdr only verifies' } }
   return {

@@ -18,7 +18,7 @@ import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
-import type { OpenTransaction, Survey } from '../../model/survey.ts'
+import type { OpenTransaction } from '../../model/survey.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
@@ -78,12 +78,15 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
       const first = await world.survey()
       const missed = findMissedFact(first, 'transactions')
       if (missed !== null) return missed
-      const suspects = listProvenHanging(first)
+      // A cluster or a login that never shows transactions must still get its other repairs.
+      const suspects = listProvenHanging(valueOrSafeChoice(first.transactions, []))
       if (suspects.length === 0) return { target: { transactions: [] } }
       await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
       const now = await world.survey()
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
-      const hanging = listProvenHanging(now).filter((each) => suspects.some((one) => isSameTransaction(each, one)))
+      const hanging = listProvenHanging(now.transactions.value).filter((each) =>
+        suspects.some((one) => isSameTransaction(each, one)),
+      )
 
       // Find out where the current leader epoch began, to see whether a transaction is older than its leader. That is
       // where the epoch before it ended. The epoch to ask for is -1 if the current one is the first, and -2 if it is
@@ -116,8 +119,8 @@ const describeAbort = ({ partition, producerId, openSince, mayBeCommitted }: Han
     : 'No coordinator reports a commit, and the leader has not changed since')
 
 const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
-  const listStillOpen = (now: Survey, { transactions }: TransactionAborts) =>
-    transactions.filter((each) => listHangingTransactions(now).some((one) => isSameTransaction(each, one)))
+  const listStillOpen = (open: readonly OpenTransaction[], { transactions }: TransactionAborts) =>
+    transactions.filter((each) => listHangingTransactions(open).some((one) => isSameTransaction(each, one)))
   return act<TransactionAborts>({
     id: 'abort-transactions',
     title: 'Abort hanging transactions',
@@ -131,8 +134,9 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
       if (found.value().transactions.length === 0) return { nothing: 'kdr found no hanging transaction' }
       const now = await world.survey()
       if (!now.transactions.known) return { unknown: `the transactions could not be read: ${now.transactions.why}` }
-      const transactions = listStillOpen(now, found.value())
-      const unclear = transactions.find((each) => !listProvenHanging(now).some((one) => isSameTransaction(each, one)))
+      const transactions = listStillOpen(now.transactions.value, found.value())
+      const proven = listProvenHanging(now.transactions.value)
+      const unclear = transactions.find((each) => !proven.some((one) => isSameTransaction(each, one)))
       if (unclear !== undefined) return describeUnclear(unclear)
       return transactions.length === 0 ? { nothing: 'the transactions have ended' } : { target: { transactions } }
     },
@@ -171,7 +175,7 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
     done: (now, target) => {
       if (!now.transactions.known)
         return { state: 'unknown', detail: `the transactions could not be read: ${now.transactions.why}` }
-      const stillOpen = listStillOpen(now, target)
+      const stillOpen = listStillOpen(now.transactions.value, target)
       return stillOpen.length === 0
         ? { state: 'done', detail: `${plural(target.transactions.length, 'transaction')} aborted` }
         : { state: 'not-started', detail: describeHangingTransactions(stillOpen) }

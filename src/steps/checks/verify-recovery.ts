@@ -247,6 +247,7 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
       'partitions',
       'log-dirs',
       'reassigning',
+      'tiered',
       ...extraAspects,
     ],
     budget: { expected: interval, deadline: 2 * interval + minutes(2), scalesWithCluster: true },

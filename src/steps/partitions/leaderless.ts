@@ -457,15 +457,16 @@ const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey([
 const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string =>
   `${partition} since offset ${openSince} (producer ${producerId})`
 
-/** Describes the transactions that are proven to hang in this survey. */
-const listHanging = (now: Survey): readonly string[] => listProvenHanging(now).map(describeTransaction)
+/** Describes the transactions that are proven to hang. */
+const listHanging = (open: readonly OpenTransaction[]): readonly string[] =>
+  listProvenHanging(open).map(describeTransaction)
 
 /**
  * Returns a warning about open transactions of which kdr cannot tell whether they hang, or null if there are none. They
  * are not reported as hanging, because aborting a transaction that is still running would discard its records.
  */
-const describeUnclearTransactions = (now: Survey): string | null => {
-  const [first, ...more] = listHangingTransactions(now).filter(({ hangs }) => hangs === 'unclear')
+const describeUnclearTransactions = (open: readonly OpenTransaction[]): string | null => {
+  const [first, ...more] = listHangingTransactions(open).filter(({ hangs }) => hangs === 'unclear')
   if (first === undefined) return null
   const subject = describeTransaction(first)
   const predicate = more.length > 0 ? `and ${more.length} more hang` : 'hangs'
@@ -484,17 +485,20 @@ export const checkHangingTransactions = (): Step => {
       brokers = valueForDisplay(first.brokers, []).map(({ id }) => id)
       if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
 
-      const suspects = listHanging(first)
-      if (suspects.length === 0) return { target: { hanging: [], blind: describeUnclearTransactions(first) } }
+      const suspects = listHanging(first.transactions.value)
+      if (suspects.length === 0)
+        return { target: { hanging: [], blind: describeUnclearTransactions(first.transactions.value) } }
       // Check twice. Partitions and coordinators answer at slightly different moments, so a transaction that ends in
       // between looks like a hanging one.
       await world.clock.sleep(TRANSACTION_RECHECK_DELAY_MS)
       const again = await surveyTransactions(world)
       if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
 
-      const stillHanging = new Set(listHanging(again))
+      const stillHanging = new Set(listHanging(again.transactions.value))
       const hanging = suspects.filter((each) => stillHanging.has(each))
-      return { target: { hanging, blind: hanging.length > 0 ? null : describeUnclearTransactions(again) } }
+      return {
+        target: { hanging, blind: hanging.length > 0 ? null : describeUnclearTransactions(again.transactions.value) },
+      }
     },
     preview: (_, commands) => ({
       sentence: 'look for transactions that no coordinator will end',

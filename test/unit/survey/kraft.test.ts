@@ -28,6 +28,7 @@ const stage = (): Staged => {
       settings: { endpoints: sim.endpoints, zookeeper: [], deadline: 10_000 },
       wants: () => true,
       quick: false,
+      unfinishedChecks: [],
       extension: () => async () => 0,
       base: base ?? null,
       setPartitionCount: () => {},

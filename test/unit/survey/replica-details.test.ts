@@ -6,7 +6,7 @@ import { known, unknown } from '../../../src/model/known.ts'
 import type { KafkaReader, MetadataView, TopicPartition } from '../../../src/ports/kafka.ts'
 import { readOpenTransactions } from '../../../src/survey/replica-details.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { asKnown, makeHealthySurvey, SURVEY_TIME, TEST_SOURCE } from '../../helpers/survey.ts'
+import { makeHealthySurvey, SURVEY_TIME, TEST_SOURCE } from '../../helpers/survey.ts'
 
 const { partitions } = makeHealthySurvey()
 const view = {
@@ -73,9 +73,7 @@ const look = async (world: World) => {
   return {
     found,
     asked,
-    hanging: listHangingTransactions({ ...makeHealthySurvey(), transactions: asKnown(found) }).map(
-      ({ partition }) => partition,
-    ),
+    hanging: listHangingTransactions(found).map(({ partition }) => partition),
   }
 }
 

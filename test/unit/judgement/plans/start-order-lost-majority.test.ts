@@ -291,11 +291,8 @@ describe('the reassignment away from a lost broker', () => {
 describe('hanging transactions', () => {
   it('are the open transactions that no coordinator lists as ongoing or being aborted', () => {
     const open = (state: string | null) => ({ partition: `orders-${state}`, producerId: 1n, openSince: 0n, state })
-    const survey = {
-      ...makeHealthySurvey(),
-      transactions: asKnown([open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]),
-    }
-    expect(listHangingTransactions(survey).map(({ partition }) => partition)).toEqual([
+    const all = [open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]
+    expect(listHangingTransactions(all).map(({ partition }) => partition)).toEqual([
       'orders-null',
       'orders-CompleteCommit',
     ])

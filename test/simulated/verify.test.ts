@@ -1,6 +1,8 @@
 // kdr verify in the simulated cluster: it passes on a healthy one, and each problem alone makes it fail by name.
 import { describe, expect, it } from 'vitest'
 import { kafkaResponseError } from '../../src/adapters/kafka/protocol/error-codes.ts'
+import { findMemberlessGroups } from '../../src/backup/memberless-groups.ts'
+import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { computeOverallGrade, type VerifyGrade } from '../../src/judgement/findings.ts'
@@ -9,6 +11,7 @@ import type { PlainWord } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Connector } from '../../src/model/survey.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
+import type { MemberlessGroupFinder } from '../../src/scenarios/verify/application.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,
   type VerifyOptions,
@@ -16,7 +19,9 @@ import {
 } from '../../src/scenarios/verify/report.ts'
 import { buildVerifyRunbook } from '../../src/scenarios/verify/runbook.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
+import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { hours, seconds } from '../../src/units.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, findEffectsWithoutIntent, openSimulation } from './harness.ts'
@@ -70,12 +75,16 @@ interface Verified {
 }
 
 interface Changes {
+  readonly findMemberless?: MemberlessGroupFinder
   readonly options?: Partial<VerifyOptions>
   readonly ports?: Partial<ReadPorts>
   readonly write?: Partial<WritePorts>
 }
 
-const verify = async (simulation: Simulation, { options, ports: read, write }: Changes = {}): Promise<Verified> => {
+const verify = async (
+  simulation: Simulation,
+  { options, findMemberless, ports: read, write }: Changes = {},
+): Promise<Verified> => {
   const ports = { ...simulation.ports, ...read }
   const { endpoints } = simulation
   const zookeeper = ports.coordination === null ? [] : simulation.zookeeperServers
@@ -88,7 +97,7 @@ const verify = async (simulation: Simulation, { options, ports: read, write }: C
   const { deps, events } = composeRun(simulation, { ports, observe, write: { ...simulation.write, ...write } })
   const result = await executeRun({
     ...deps,
-    scenario: buildVerifyRunbook(null, ports.kafka),
+    scenario: buildVerifyRunbook(null, ports.kafka, undefined, findMemberless),
     options: { ...OPTIONS, ...options },
   } as unknown as RunDeps<VerifyOptions>)
   const parts = events.flatMap((event) =>
@@ -252,7 +261,7 @@ describe('kdr verify', () => {
     }
     const growing = await verify(simulation, { ports: { backup: { ...backup, groupOffsets } } })
     expect(growing.having('FAIL')).toEqual(['lag'])
-    expect(growing.detailOf('lag')).toContain('billing is 150 records behind, and that grows')
+    expect(growing.detailOf('lag')).toContain('billing is 400 records behind, and that grows')
     const reads: typeof backup.groupOffsets = async (...asked) => {
       const groups = await backup.groupOffsets(...asked)
       const next = (groups[0]?.offsets[0]?.offset ?? 0n) + 10n
@@ -261,7 +270,7 @@ describe('kdr verify', () => {
     }
     const shrinking = await verify(simulation, { ports: { backup: { ...backup, groupOffsets: reads } } })
     expect(shrinking.having('FAIL')).toEqual([])
-    expect(shrinking.detailOf('lag')).toMatch(/caught up in about 2 min/)
+    expect(shrinking.detailOf('lag')).toMatch(/caught up in about 6 min/)
   })
 
   it('reports a check as unknown, never as passed, if it cannot read the consumer groups', async () => {
@@ -350,4 +359,46 @@ describe('kdr verify', () => {
     const { partitions } = await simulation.ports.kafka.metadata(NO_ABORT)
     expect(partitions.topics.filter(({ name }) => name.startsWith('__kdr_canary_'))).toEqual([])
   })
+})
+
+it.each([
+  { is: 'commits after 45 s', commitsAfter: 45, result: 'PASS' },
+  { is: 'is configured to work that way', configured: ['bill*'], result: 'INCONCLUSIVE' },
+  { is: 'has advanced that way between saved states', saved: 'Empty', result: 'INCONCLUSIVE' },
+  { is: 'had members until its consumer was killed', saved: 'Stable', result: 'FAIL' },
+  { is: 'kdr knows nothing about', result: 'FAIL' },
+] as const)('a lagging group without members that $is gets $result', async (given) => {
+  const [simulation, store] = [await stage(), createMemoryStore()]
+  const { ports, clock, state } = simulation
+  const setState = (to: string) => Object.assign(state.groups.get('billing') ?? {}, { state: to })
+  for (const offset of given.saved === undefined ? [] : [50n, 100n]) {
+    await commit(simulation, [offset, 100n, 100n])
+    setState(given.saved ?? '')
+    await writeSavedSurvey(
+      store,
+      await takeSavedSurvey(ports, { cluster: 'prod', timeout: seconds(9) }, NO_ABORT),
+      NO_ABORT,
+    )
+    setState('Empty')
+    await clock.sleep(seconds(60))
+  }
+
+  const commitsAt = clock.now() + seconds(given.commitsAfter ?? 3600)
+  let end = 100
+  const groupOffsets: typeof ports.backup.groupOffsets = async (...asked) => {
+    if (clock.now() > commitsAt) await commit(simulation, [BigInt(end), 100n, 100n])
+    await produceSampleRecords(simulation, 'orders', 0, end, 10, 10)
+    end += 10
+    return ports.backup.groupOffsets(...asked)
+  }
+  const { having, detailOf } = await verify(simulation, {
+    options: {
+      parts: ['application'],
+      thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, memberlessGroups: given.configured ?? [] },
+    },
+    ports: { backup: { ...ports.backup, groupOffsets } },
+    findMemberless: (groups, signal) => findMemberlessGroups(store, 'prod', groups, signal),
+  })
+  expect(having(given.result), detailOf('lag')).toContain('lag')
+  expect(detailOf('lag').includes('thresholds.memberlessGroups')).toBe(given.result === 'FAIL')
 })

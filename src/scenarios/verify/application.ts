@@ -21,19 +21,28 @@ import {
   checkConsumerLag,
   computeGroupLags,
   type LagSample,
+  listSilentGroups,
   type WatchedGroups,
 } from '../../judgement/performance.ts'
 import { advise, joinAdvice, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isStalled, keepSubscribed, shouldReturnToLog, watchPositions } from '../../model/group-progress.ts'
-import { unknown, valueOr } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import {
+  endLogsAt,
+  isStalled,
+  keepSubscribed,
+  listUnmovedPositions,
+  shouldReturnToLog,
+  watchPositions,
+} from '../../model/group-progress.ts'
+import { unknown } from '../../model/known.ts'
 import { isNamedBy, isSwitchedOffInPattern, type KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type ApplicationProblems, TEST_EVENT_KEY } from '../../steps/checks/applications.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
+import { findAbortedTails } from '../../survey/aborted-tails.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import {
   buildVerifyStep,
@@ -53,6 +62,7 @@ const MAX_LAG_SAMPLE_COUNT = 8
 const MAX_ATTEMPTS = 3
 const RETRY_INTERVAL_MS = seconds(2)
 const METADATA_TIMEOUT_MS = minutes(1)
+const FETCH_TIMEOUT_MS = seconds(15)
 
 type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'>
 
@@ -63,7 +73,9 @@ type ApplicationToVerify = Pick<KafkaApplication, 'name' | 'role' | 'selectedBy'
 export const selectApplications =
   ({ applications }: Pick<VerifyOptions, 'applications'>) =>
   (now: Survey): readonly ApplicationToVerify[] => {
-    const discovered = valueOr(now.applications, [])
+    // Without the platform's list, the configured applications are still checked, and the report says if there are none.
+    if (!now.applications.known) return applications.map(({ name }) => ({ name, role: 'application' }))
+    const discovered = now.applications.value
     if (applications.length === 0) return discovered.filter(({ role, finished }) => role === 'application' && !finished)
     return applications.flatMap(({ name }): readonly ApplicationToVerify[] => {
       const named = discovered.filter((each) => isNamedBy(name, each))
@@ -73,13 +85,21 @@ export const selectApplications =
     })
   }
 
+/** Appends a sample. Aborted records at the end of a log count as lag in none of the samples. */
+const appendSample = async ({ backup, clock }: ReadWorld, earlier: readonly LagSample[], sample: LagSample) => {
+  const previous = earlier.at(-1)
+  const unmoved = previous === undefined ? [] : listUnmovedPositions(previous, sample)
+  const tails = await findAbortedTails(backup, unmoved, clock.deadline(FETCH_TIMEOUT_MS))
+  return [...earlier, sample].map((each) => endLogsAt(each, tails))
+}
+
 /** Takes several samples of the consumer lag, some time apart. Returns the reason if one cannot be read. */
 const sampleLag = async (
   world: ReadWorld,
   { thresholds }: VerifyOptions,
 ): Promise<readonly LagSample[] | { readonly why: string }> => {
   const ignored = thresholds.ignoreGroups.map(topicGlobToRegExp)
-  const samples: LagSample[] = []
+  let samples: readonly LagSample[] = []
   // All samples share one budget of attempts: each retry leaves one fewer for the later samples.
   let attempts = MAX_ATTEMPTS
   const takeSample = async () => {
@@ -88,11 +108,10 @@ const sampleLag = async (
       ...options,
       until: (now) => now.progress.known,
     })
-    if (progress.known)
-      samples.push({
-        at,
-        groups: progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group))),
-      })
+    if (progress.known) {
+      const groups = progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group)))
+      samples = await appendSample(world, samples, { at, groups })
+    }
     return progress
   }
 
@@ -123,6 +142,26 @@ const watchGroups = async ({ backup, clock }: ReadWorld, samples: readonly LagSa
   return backup.runningGroups(clock.deadline(METADATA_TIMEOUT_MS)).then(
     (running) => ({ positions: keepSubscribed(positions, running) }),
     (error: unknown) => ({ positions, why: errorMessage(error) }),
+  )
+}
+
+/** Returns those of the groups that the saved surveys show to work without members. */
+export type MemberlessGroupFinder = (groups: readonly string[], signal: AbortSignal) => Promise<readonly string[]>
+
+/** Asks the configuration, and then the saved surveys, about the groups that would fail for lack of members. */
+const explainSilentGroups = async (
+  { clock }: ReadWorld,
+  samples: readonly LagSample[],
+  { thresholds }: VerifyOptions,
+  findSaved: MemberlessGroupFinder,
+): Promise<Pick<WatchedGroups, 'memberless' | 'whyNoHistory'>> => {
+  const patterns = thresholds.memberlessGroups.map(topicGlobToRegExp)
+  const silent = listSilentGroups(samples)
+  const configured = silent.filter((group) => patterns.some((pattern) => pattern.test(group)))
+  if (configured.length === silent.length) return { memberless: configured }
+  return findSaved(silent, clock.deadline(METADATA_TIMEOUT_MS)).then(
+    (saved) => ({ memberless: [...configured, ...saved] }),
+    (error: unknown) => ({ memberless: configured, whyNoHistory: errorMessage(error) }),
   )
 }
 
@@ -160,15 +199,15 @@ const checkApplicationHealth = (
 }
 
 /** Checks the other containers and pods beside Kafka, as far as the platform shows them. */
-const checkServices = (now: Survey): VerifyChecks => {
-  if (filterNodesByRole(now.members, 'service').length === 0) return toVerifyChecks()
+const checkServices = (now: Survey, { platform }: VerifyOptions): VerifyChecks => {
+  const check = { id: 'services', title: 'No service beside Kafka has failed', source: now.members.by }
+  if (!hasFacts(now, 'members'))
+    return platform
+      ? toVerifyChecks({ ...check, ...unknownCheck(explainUnread(now, 'members').unknown) })
+      : toVerifyChecks()
+  if (listNodesWithRole(now, 'service').length === 0) return toVerifyChecks()
   const outcome = toCheckOutcome(applicationFailureRule.evaluate(buildDiagnosisFacts(now, {})))
-  return toVerifyChecks({
-    id: 'services',
-    title: 'No service beside Kafka has failed',
-    ...outcome,
-    source: now.members.by,
-  })
+  return toVerifyChecks({ ...check, ...outcome })
 }
 
 const checkTestEvent = (
@@ -214,6 +253,7 @@ export const verifyApplications = (
   kafka: KafkaMetadataReader,
   problems: ApplicationProblems,
   probeFailures: ProbeFailures,
+  findMemberless: MemberlessGroupFinder = async () => [],
 ): Decision<VerifyPartReport> =>
   buildVerifyStep('application', options, {
     title: 'Check applications and consumer lag',
@@ -225,13 +265,17 @@ export const verifyApplications = (
     judge: async (world) => {
       const now = await world.survey(['members', 'applications'])
       const samples = await sampleLag(world, options)
-      const watched = await watchGroups(world, 'why' in samples ? [] : samples)
+      const taken = 'why' in samples ? [] : samples
+      const watched = {
+        ...(await watchGroups(world, taken)),
+        ...(await explainSilentGroups(world, taken, options, findMemberless)),
+      }
       const found = mergeVerifyChecks(
-        checkServices(now),
+        checkServices(now, options),
         checkApplicationHealth(now, options, problems, probeFailures.get('ask-applications')),
         checkTestEvent(options, problems, probeFailures.get('send-event')),
         toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples, watched)))),
       )
-      return { now, ...found, groups: 'why' in samples ? [] : computeGroupLags(samples) }
+      return { now, ...found, groups: computeGroupLags(taken) }
     },
   })

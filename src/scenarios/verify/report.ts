@@ -35,6 +35,8 @@ interface VerifyThresholds extends HealthThresholds, SpeedThresholds {
   readonly lagInterval: Millis
   /** Globs of groups whose lag does not matter. */
   readonly ignoreGroups: readonly string[]
+  /** Globs of groups that work without members. */
+  readonly memberlessGroups: readonly string[]
 }
 
 export const DEFAULT_VERIFY_THRESHOLDS: VerifyThresholds = {
@@ -45,6 +47,7 @@ export const DEFAULT_VERIFY_THRESHOLDS: VerifyThresholds = {
   slowdown: 1.5,
   // By default, ignore the groups that Kafka's console consumer makes up for each call and leaves behind.
   ignoreGroups: DEFAULT_IGNORED_GROUPS,
+  memberlessGroups: [],
 }
 
 /**

@@ -17,7 +17,7 @@ import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { type ProbeFailures, reportInsteadOfFailing, runLoadTest } from '../../steps/checks/verify-probes.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { hours, minutes, seconds } from '../../units.ts'
-import { selectApplications, verifyApplications } from './application.ts'
+import { type MemberlessGroupFinder, selectApplications, verifyApplications } from './application.ts'
 import type { VerifyPart } from './id.ts'
 import { type LoadTestHolder, verifyPerformance } from './performance.ts'
 import { summarizeChecks, type VerifyOptions } from './report.ts'
@@ -42,6 +42,7 @@ export const buildVerifyRunbook = (
   metrics: MetricsReader | null,
   kafka: KafkaMetadataReader,
   compareWithStore?: StoreComparer,
+  findMemberless?: MemberlessGroupFinder,
 ): Runbook<VerifyOptions> => ({
   id: VERIFY_RUNBOOK_ID,
   title: 'Verify the cluster',
@@ -66,7 +67,7 @@ export const buildVerifyRunbook = (
     const setup = { ...options, compareWithStore }
     const judged = {
       system: verifySystem(setup, kafka, probeFailures),
-      application: verifyApplications(setup, kafka, problems, probeFailures),
+      application: verifyApplications(setup, kafka, problems, probeFailures, findMemberless),
       performance: verifyPerformance(setup, metrics, measured, probeFailures),
     }
 

@@ -9,6 +9,7 @@ import { join, resolve } from 'node:path'
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../../../backup/format/json.ts'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
+import { findMemberlessGroups } from '../../../backup/memberless-groups.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import type { EventSink } from '../../../engine/events.ts'
 import type { Approver, RunDeps } from '../../../engine/interaction.ts'
@@ -24,6 +25,7 @@ import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
+import type { MemberlessGroupFinder } from '../../../scenarios/verify/application.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,
@@ -46,6 +48,7 @@ import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { compareWithStore } from '../../run/evidence.ts'
 import { endIncident } from '../../run/incident.ts'
 import { openRunHistory } from '../../run/team-history.ts'
+import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
@@ -254,6 +257,14 @@ const createReadOnlyLock = (lock: RunLock, invocation: Invocation, actor: LocalS
   },
 })
 
+const createMemberlessFinder =
+  (invocation: Invocation, { name }: World): MemberlessGroupFinder =>
+  async (groups, signal) => {
+    const chosen = findBackupStore(invocation)
+    if (chosen === null) return []
+    return withStore(withoutOutageWait(chosen), (store) => findMemberlessGroups(store, name, groups, signal))
+  }
+
 interface VerifyRunDeps {
   readonly world: World
   readonly localState: LocalState
@@ -291,7 +302,7 @@ const runVerification = async (
   }
 
   const deps: RunDeps<VerifyOptions> = {
-    scenario: buildVerifyRunbook(metrics, world.ports.kafka, compare),
+    scenario: buildVerifyRunbook(metrics, world.ports.kafka, compare, createMemberlessFinder(invocation, world)),
     options,
     ports: world.ports,
     observe: world.observe,

@@ -191,7 +191,11 @@ export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null 
   const changes = nodes.map(({ name }) => ({ what: `node ${name}`, change: 'create' as const, diff: [] }))
 
   return {
-    survey: projectPart(withoutDisks, 'deployment', (plan) => ({ ...plan, changes })),
+    survey: {
+      ...projectPart(withoutDisks, 'deployment', (plan) => ({ ...plan, changes })),
+      // With the real topics, the plan would take the backup for restored, and stop no application.
+      contents: unknown('no broker answers', PROJECTED_SOURCE),
+    },
     description: 'as if every node were lost with its disk',
   }
 }

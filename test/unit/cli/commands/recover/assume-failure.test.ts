@@ -10,7 +10,7 @@ it.each([
   ['multi-broker', /start kafka2.*start kafka3|start kafka3.*start kafka2/s],
   ['zookeeper', /start zk1.*start zk3/s],
   ['schema-registry', /start registry1/],
-  ['complete-loss', /restore .*\(lose-data\).*apply.*load/s],
+  ['complete-loss', /restore .*\(lose-data\).*stop app1 \(stop\).*apply.*load.*start app1/s],
   ['disk-full', /no safe way to make enough room/],
   ['partitions', /remove the replication throttle/],
   ['topic invoices', /create 1 topic: invoices/],

@@ -198,8 +198,12 @@ export const openIncidentLog = (
   },
   recordLoss: (loss) => {
     // Journal a finding only if it differs from the last one of the same source (`witness`).
-    const { partitions = {}, doubts = [] } = ledger.findings.findLast(({ witness }) => witness === loss.witness) ?? {}
-    if (isSameTarget([partitions, doubts], [loss.partitions, loss.doubts])) return
+    const {
+      partitions = {},
+      doubts = [],
+      onlyAcksAll,
+    } = ledger.findings.findLast(({ witness }) => witness === loss.witness) ?? {}
+    if (onlyAcksAll === loss.onlyAcksAll && isSameTarget([partitions, doubts], [loss.partitions, loss.doubts])) return
     journal.record({ type: 'loss.found', loss })
     ledger.add(own.run, loss.witness, loss)
   },

@@ -147,6 +147,13 @@ export interface LaggingReplica {
   readonly leaderDamage?: string
 }
 
+/** A partition whose leader keeps answering with an `error` that denies it. */
+export interface DeniedPartition {
+  readonly partition: string
+  readonly leader: number
+  readonly error: string
+}
+
 /** A partition with tiered storage and a leader. */
 export interface TieredLog extends Pick<PartitionRow, 'topic' | 'partition'> {
   readonly start: number
@@ -235,6 +242,8 @@ export interface Survey {
   readonly fullDiskUsage?: readonly FullDiskUsage[]
   readonly throttles: Known<readonly ReplicationThrottle[]>
   readonly transactions: Known<readonly OpenTransaction[]>
+  /** Set if such partitions are the reason why `transactions` is unknown. */
+  readonly deniedPartitions?: readonly DeniedPartition[]
   /** The Schema Registry, or null if none is expected. */
   readonly registry: Known<RegistryView | null>
   /** The result of kdr's own test of the Schema Registry. */

@@ -13,7 +13,7 @@ import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, minutes, parseInstant, seconds } from '../units.ts'
 import { findFinalError, findRepeatedErrors, findServingErrors } from './logged-errors.ts'
-import { readInWave, type SurveyContext } from './requests.ts'
+import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 import { HEADER_PATTERN, mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
@@ -313,7 +313,12 @@ export const readLogSignals = async (
 
     const [lines, cleanerLines] = await readServingLogs(context, node)
     const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : withKeptSignals.signals
-    if (!lines.known) return { ...node, signals }
+    noteIfUnread(
+      context,
+      'whether the brokers log errors, and their log cleaners work',
+      lines.known ? cleanerLines : lines,
+    )
+    if (!lines.known) return { ...withoutLoggedErrors(node), signals }
 
     const processStartIndex = lines.value.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
     const currentLines = lines.value.slice(processStartIndex + 1)

@@ -18,6 +18,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
 import { findCutOffBrokers } from './cut-off-brokers.ts'
+import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { findFlappingBrokers } from './flapping.ts'
 import { readFullDiskUsage } from './full-disks.ts'
@@ -229,6 +230,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     // unhandled rejection.
     const metadata = suppressUnhandledRejection(readSurveyMetadata(context))
     const pendingDetails = suppressUnhandledRejection(readReplicaDetails(context, metadata))
+    const denied = suppressUnhandledRejection(
+      pendingDetails.then(async ({ transactions }) => readDeniedPartitions(context, await metadata, transactions)),
+    )
     const restoreSigns = suppressUnhandledRejection(readRestoreSigns(context, metadata))
     const refusal = suppressUnhandledRejection(readRefusal(context))
     const discovered = await discoverCluster(context, metadata)
@@ -264,6 +268,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...omitUndefined({ capabilities: discovered.capabilities }),
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
+      ...(await denied),
       ...(await restoreSigns),
       ...(await refusal),
       ...(await contents),

@@ -5,6 +5,7 @@
 // written here has the source "projected", so that it is never mistaken for an observed one.
 
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
+import type { Fact } from '../model/facts.ts'
 import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
@@ -27,26 +28,10 @@ export const PROJECTED_SOURCE = 'projected'
 export const asProjected = <T>(value: T): Known<T> => known(value, PROJECTED_SOURCE)
 
 /** The fields of a survey that are always there and are `Known`, which is a value or the reason why it is missing. */
-type SurveyPart = Exclude<
-  keyof Survey,
-  | 'takenAt'
-  | 'target'
-  | 'capabilities'
-  | 'declarations'
-  | 'tiered'
-  | 'pair'
-  | 'projectedCopies'
-  | 'projectedLosses'
-  | 'restoreSigns'
-  | 'refusal'
-  | 'fullDiskUsage'
-  | 'isAnonymous'
-  | 'unfinishedChecks'
->
-type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
+type PartValue<Part extends Fact> = Extract<Survey[Part], { readonly known: true }>['value']
 
 /** Returns the survey with one part changed. An unknown part stays unknown. */
-export const projectPart = <Part extends SurveyPart>(
+export const projectPart = <Part extends Fact>(
   survey: Survey,
   part: Part,
   change: (value: PartValue<Part>) => PartValue<Part>,

@@ -18,6 +18,7 @@ import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { seconds } from '../../units.ts'
 import { createDryRunRenderer } from '../output/dry-run.ts'
 import { createJunitReport, writeJunit, writeUnfinishedJunit } from '../output/junit.ts'
+import { getQuotedErrors } from '../output/quoted-errors.ts'
 import {
   combineSinks,
   createLiveRenderer,
@@ -165,6 +166,7 @@ export const openRunSession = async (
   const renderer = selectRenderer(invocation, style, world.ports, dryRun)
   const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(invocation, style)
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
+  const quotedErrors = getQuotedErrors(terminal)
   const junitFile = invocation.options.junit
   // Write the JUnit file now, so that a wrong path is reported before the recovery begins.
   if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
@@ -192,7 +194,7 @@ export const openRunSession = async (
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      printLines(terminal, ['', ...formatRunEnding(finishedEvent, started, terminal)])
+      printLines(terminal, ['', ...formatRunEnding(quotedErrors.shortenEnding(finishedEvent), started, terminal)])
     }
     return result.exit
   }
@@ -206,6 +208,7 @@ export const openRunSession = async (
 
   const observe: World['observe'] = async (...surveyArgs) => {
     const survey = await world.observe(...surveyArgs)
+    quotedErrors.learn(survey)
     if (survey.clusterId.known && survey.clusterId.value !== clusterId) {
       clusterId = survey.clusterId.value
       for (const each of [renderer, promptRenderer]) each.note(`Cluster id ${clusterId}`)
@@ -218,7 +221,7 @@ export const openRunSession = async (
     report.sink,
     interruption.watch,
     invocation.onRunEvent ?? SILENT_RENDERER.sink,
-    renderer.sink,
+    terminal.format === 'text' && !dryRun ? quotedErrors.filter(renderer.sink) : renderer.sink,
     promptRenderer.sink,
     junit?.sink ?? SILENT_RENDERER.sink,
   ]

@@ -282,11 +282,11 @@ const classifyRunning: FailureRule = (facts) => {
         If the broker hangs, its registration soon expires, and ${kdr('diagnose')} prints its recovery`,
       node.state.by,
     )
-  // A broker that has no metadata but answers requests has finished recovering its logs, so waiting does not help.
+  // A broker that answers requests has finished recovering its logs, so waiting does not help.
   if (facts.broker.uninformed === true) return buildFailure('hung', 'yes', status.because, null, node.state.by)
 
   const doubt = 'it may be recovering its logs'
-  if (!node.signals.known || !node.startedAt.known)
+  if ((!node.signals.known && !isKnownAs(facts.broker.reachable, true)) || !node.startedAt.known)
     return buildFailure(
       'running-unregistered',
       'wait',

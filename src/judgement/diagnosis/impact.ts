@@ -4,7 +4,7 @@
 import { nameBrokers } from '../../model/broker-names.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
-import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
@@ -155,14 +155,16 @@ const computePartitionImpact = (
     ),
   )
   const unconfirmed = new Set(ids.filter((id) => status.get(id) !== 'up' && !outOfService.has(id)))
+  const denied = new Set(survey.deniedPartitions?.map(({ partition }) => partition))
   const counts = new Map<PartitionProblem, number>()
   const worstByTopic = new Map<string, PartitionProblem>()
   let unreadable = 0
 
   for (const row of table.rows()) {
-    const problem = unreachableForClients.has(row.leader)
-      ? 'leaderless'
-      : classifyPartition(row, table, outOfService, unconfirmed)
+    const problem =
+      unreachableForClients.has(row.leader) || denied.has(formatPartition(row))
+        ? 'leaderless'
+        : classifyPartition(row, table, outOfService, unconfirmed)
     if (problem === 'unknown') unreadable += 1
     if (problem === 'unknown' || problem === 'fine') continue
     counts.set(problem, (counts.get(problem) ?? 0) + 1)

@@ -9,7 +9,7 @@ import { compact, pick } from '../../../collections.ts'
 import type { ExitName } from '../../../errors.ts'
 import { groupBrokersByVersion } from '../../../judgement/brokers/versions.ts'
 import { listNodeCauses } from '../../../judgement/diagnosis/causes.ts'
-import { judgeClients } from '../../../judgement/diagnosis/client-findings.ts'
+import { judgeClients, needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
@@ -38,6 +38,7 @@ import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
 export const spec = defineCommand({
   flags: {
+    '--check': 'exit with 1 if something is broken; the verdict unknown always exits with 7',
     '--watch [seconds]': {
       help: 'repeat (default: every 5 s); without a terminal, print a line per change',
       parse: parseIntervalFlag,
@@ -262,11 +263,13 @@ export const endDiagnosedIncident = async (
     ? null
     : (await import('../../run/incident.ts')).endIncident(invocation, runs, survey, serverDiagnosis)
 
-const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>
-  verdict === 'unknown' ? 'unknown' : 'ok'
+export const getDiagnosisExit = ({ diagnosis: { verdict }, clients }: DiagnosisView, isCheck = false): ExitName => {
+  if (verdict === 'unknown') return 'unknown'
+  return isCheck && (verdict !== 'healthy' || clients.findings.some(needsRepair)) ? 'failed' : 'ok'
+}
 
 const diagnose = async (
-  invocation: Invocation,
+  invocation: InvocationOf<typeof spec>,
   world: World,
   runs: RunHistoryWatch,
   interval: Millis | null,
@@ -290,13 +293,13 @@ const diagnose = async (
       line: formatDiagnosisLogLine,
       json: toDiagnosisJson,
       key: computeDiagnosisKey,
-      exit: getDiagnosisExit,
+      exit: (view) => getDiagnosisExit(view, invocation.options.check),
     })
 
   const view = await poll(interruption.signal)
   if (terminal.format === 'text') printLines(terminal, screen(view, await loadTextStyle(terminal)))
   else terminal.json(toDiagnosisJson(view))
-  return getDiagnosisExit(view)
+  return getDiagnosisExit(view, invocation.options.check)
 }
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {

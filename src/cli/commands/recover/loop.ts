@@ -26,6 +26,7 @@ import {
 import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { openBusyLine } from '../../output/progress.ts'
+import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { formatRunNext, type RunEventOfType } from '../../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
@@ -109,6 +110,9 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
     ]),
     '',
   )
+
+  getQuotedErrors(terminal).learn(survey)
+  if (terminal.format === 'text') getQuotedErrors(terminal).markShown(state.diagnosis.because)
 
   const events: RunEvent[] = []
   // A resume has no dry run. A dry run of a new recovery cannot stand in for it here, because it would refuse a

@@ -31,6 +31,7 @@ const SLOW_FILES = take(
   'unit/cli/commands/readiness/install/environment',
   'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
+  'unit/adapters/s3/aws-settings',
   'unit/model/memory-heap-growth',
   'unit/cli/(help|replaced|run/team-runs|commands/backup/verify/in-cluster)',
   'released/(commands|opens-*)',

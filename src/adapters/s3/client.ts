@@ -11,6 +11,13 @@ import { errorCode, errorMessage, KdrError, unlessAborted } from '../../errors.t
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { ByteRange } from '../../ports/backup-store.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
+import {
+  type AwsSettings,
+  adviseOnAwsKeys,
+  adviseOnAwsSession,
+  getAwsSecureContext,
+  readAwsSettings,
+} from '../aws/settings.ts'
 import { openProxyAgents, ProxyError } from '../http/proxy.ts'
 import {
   type BucketLocation,
@@ -27,11 +34,13 @@ import {
 } from '../stores/bucket.ts'
 import { noSuchObjectError } from '../stores/objects.ts'
 import { SHARED_READ_OPTIONS } from '../stores/receive.ts'
-import { getSecureContext } from '../system/tls.ts'
-import { createUncachedProvider, withRenewedCredentials } from './credentials.ts'
+import { explainTlsError } from '../system/tls.ts'
+import { createUncachedProvider, STALE_CREDENTIALS_ERRORS, withRenewedCredentials } from './credentials.ts'
 
 interface S3Location extends BucketLocation {
   readonly bucket: string
+  /** Null before the first request. */
+  readonly aws: AwsSettings | null
 }
 
 export interface S3ObjectAddress {
@@ -48,12 +57,11 @@ const DENIED_HINTS: Readonly<Record<string, string>> = {
   SignatureDoesNotMatch: 'the secret key does not match the access key: check AWS_SECRET_ACCESS_KEY or AWS_PROFILE',
   InvalidToken: 'the session token is wrong: check AWS_SESSION_TOKEN or AWS_PROFILE',
   RequestTimeTooSkewed: 'the clock of this machine is wrong',
-  CredentialsProviderError:
-    'no credentials were found: ' +
-    'set AWS_PROFILE or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or run where a role is attached',
   AccessDenied: 'the policy of this user or of the bucket does not allow it',
   AllAccessDisabled: 'the bucket is closed by its provider',
 }
+
+const UNTRUSTED_HINT = 'name the authority that signed its certificate in AWS_CA_BUNDLE or NODE_EXTRA_CA_CERTS'
 
 const ARCHIVED_HINT =
   'a lifecycle rule has archived the object: ' +
@@ -108,18 +116,21 @@ const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknow
     cause,
   })
 
-const classifyError = (error: unknown): { readonly code: ErrorCode; readonly hint?: Message } => {
+const classifyError = (error: unknown, { aws }: S3Location): { readonly code: ErrorCode; readonly hint?: Message } => {
   const [name, status] = [getErrorName(error), getS3Status(error)]
   if (name === 'InvalidObjectState') return { code: 'object-archived', hint: ARCHIVED_HINT }
   // Check for a full store before a denial, because Ceph answers 403 when its quota is reached.
   if (STORE_FULL_ERRORS.has(name) || status === 507)
     return { code: 'store-full', hint: advise`free some space (${kdr('backup', 'prune')}), or ask for a larger quota` }
+  if (aws !== null && process.env['AWS_PROFILE'] && STALE_CREDENTIALS_ERRORS.has(name))
+    return { code: 'store-denied', hint: adviseOnAwsSession(aws) ?? adviseOnAwsKeys(aws) }
   const deniedHint = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
   if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
   if (status === 0 && error instanceof ProxyError)
     return { code: 'store-unreachable', hint: 'check HTTPS_PROXY and its login, or add the store to NO_PROXY' }
+  if (explainTlsError(error)?.kind === 'untrusted') return { code: 'store-unreachable', hint: UNTRUSTED_HINT }
   // A network error may come with a successful status, if the response broke off after its header.
   if (status < 300 && isNetworkError(error)) return { code: 'store-unreachable', hint: UNREACHABLE_STORE_HINT }
   return {
@@ -150,6 +161,14 @@ const notImplementedError = (error: unknown, location: S3Location, action: strin
   })
 }
 
+const loginFailedError = (cause: unknown, action: string, aws: AwsSettings): KdrError => {
+  // The SDK has many texts for this, which name the fields of its cache, but not the profile.
+  const isSsoOver = errorMessage(cause).includes('aws sso login')
+  const why = isSsoOver ? 'the SSO session has expired or is missing' : errorMessage(cause)
+  const hint = adviseOnAwsSession(aws) ?? adviseOnAwsKeys(aws)
+  return new KdrError(`cannot ${action}: kdr could not log in to AWS (${why})`, { code: 'store-denied', hint, cause })
+}
+
 /**
  * Translates an error of the SDK, and returns kdr's own errors unchanged. `action` is for the message, such as
  * `write orders.tar.gz`.
@@ -157,6 +176,8 @@ const notImplementedError = (error: unknown, location: S3Location, action: strin
 const toS3StoreError = (error: unknown, location: S3Location, action: string): unknown => {
   if (error instanceof KdrError) return error
   if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
+  if (getErrorName(error) === 'CredentialsProviderError' && location.aws !== null)
+    return loginFailedError(error, `${action} in ${location.where}`, location.aws)
   if (getS3Status(error) === 501 && action.startsWith('write')) return notImplementedError(error, location, action)
   const status = getS3Status(error)
   // The message is the error's name and text, without the plain name "Error" and without a repetition.
@@ -164,7 +185,7 @@ const toS3StoreError = (error: unknown, location: S3Location, action: string): u
     .filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at)
     .join(': ')
   const outcome = status === 0 ? 'did not answer' : `answered ${status}`
-  const failure = classifyError(error)
+  const failure = classifyError(error, location)
   const isOutage = failure.code === 'store-unreachable' || (failure.code === 'store-failed' && isServerBusy(error))
   const StoreError = isOutage ? StoreOutageError : KdrError
   return new StoreError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, {
@@ -176,7 +197,7 @@ const toS3StoreError = (error: unknown, location: S3Location, action: string): u
 export interface S3StoreOptions extends BucketOptions {
   /** Default: from the environment or profile, else `us-east-1`. */
   readonly region?: string
-  /** The endpoint of a server other than AWS. Default: AWS_ENDPOINT_URL_S3. */
+  /** The endpoint of a server other than AWS. Default: from the environment or profile. */
   readonly endpoint?: string
   /** Whether the bucket is in the path instead of the host name. Default: yes, where an endpoint is given. */
   readonly pathStyle?: boolean
@@ -197,30 +218,38 @@ const CONNECT_TIMEOUT_MS: Millis = seconds(8)
 const SOCKET_TIMEOUT_MS: Millis = seconds(10)
 const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 
-const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined =>
-  endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
+/** Fills in the options that the configuration leaves open. */
+const applyAwsSettings = (options: S3StoreOptions, aws: AwsSettings): S3StoreOptions => {
+  const endpoint = options.endpoint ?? aws.s3Endpoint
+  const pathStyle = options.pathStyle ?? aws.pathStyle ?? endpoint !== undefined
+  return { ...options, ...omitUndefined({ endpoint, pathStyle, region: options.region ?? aws.region }) }
+}
 
-/**
- * Returns the options of the HTTP agents. They are like the SDK's own, but also trust the system's certificate
- * authorities.
- */
-const buildAgentOptions = () => ({
-  keepAlive: true,
-  maxSockets: 50,
-  secureContext: getSecureContext({}),
-  ...SHARED_READ_OPTIONS,
-})
+/** Returns the options of the SDK's HTTP handler, with kdr's timeouts, certificate authorities and proxy. */
+const buildRequestHandler = async (aws: AwsSettings, socketTimeout: Millis) => {
+  const agent = { keepAlive: true, maxSockets: 50, secureContext: getAwsSecureContext(aws), ...SHARED_READ_OPTIONS }
+  return {
+    connectionTimeout: CONNECT_TIMEOUT_MS,
+    socketTimeout,
+    throwOnRequestTimeout: true,
+    httpAgent: agent,
+    httpsAgent: agent,
+    ...(await openProxyAgents(process.env, agent)),
+  }
+}
 
-/** Creates an SDK client. Its requests for credentials, such as those to STS, use the same HTTP agents. */
+/** Creates an SDK client. Its requests for credentials, to STS and SSO, use the same trust and the same proxy. */
 const createClient = async (
   options: S3StoreOptions,
+  aws: AwsSettings,
   region: string | undefined,
   socketTimeout: Millis,
-): Promise<S3Client> =>
-  new sdk.S3Client({
+): Promise<S3Client> => {
+  const requestHandler = await buildRequestHandler(aws, socketTimeout)
+  return new sdk.S3Client({
     ...omitUndefined({ region, endpoint: options.endpoint }),
-    forcePathStyle: options.pathStyle ?? findEndpoint(options) !== undefined,
-    credentialDefaultProvider: createUncachedProvider,
+    forcePathStyle: options.pathStyle === true,
+    credentialDefaultProvider: (init) => createUncachedProvider({ ...init, clientConfig: { requestHandler } }),
     followRegionRedirects: true,
     maxAttempts: options.attempts ?? DEFAULT_REQUEST_ATTEMPTS,
     retryMode: 'standard',
@@ -229,16 +258,10 @@ const createClient = async (
     responseChecksumValidation: 'WHEN_REQUIRED',
     // Turn off "Expect: 100-continue". For such a request, the SDK would use a new agent that lacks the system's
     // certificate authorities.
-    ...(findEndpoint(options)?.startsWith('https:') ? { expectContinueHeader: false } : {}),
-    requestHandler: {
-      connectionTimeout: CONNECT_TIMEOUT_MS,
-      socketTimeout,
-      throwOnRequestTimeout: true,
-      httpAgent: buildAgentOptions(),
-      httpsAgent: buildAgentOptions(),
-      ...(await openProxyAgents(process.env, buildAgentOptions())),
-    },
+    ...(options.endpoint?.startsWith('https:') || aws.caBundle !== undefined ? { expectContinueHeader: false } : {}),
+    requestHandler,
   })
+}
 
 /**
  * Leaves the body out of the request's signature when TLS is used. TLS and each part's CRC-32 already protect the
@@ -270,18 +293,22 @@ const parseDateHeader = (response: unknown): number => {
  * Creates the clients for normal and for slow requests. `onServerTime` is called with the server's time from each
  * response.
  */
-const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant) => void): Promise<S3Clients> => {
+const openClients = async (
+  options: S3StoreOptions,
+  aws: AwsSettings,
+  onServerTime: (time: Instant) => void,
+): Promise<S3Clients> => {
   // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   // This client only finds out which region is configured.
-  const regionClient = await createClient(options, options.region, SOCKET_TIMEOUT_MS)
+  const regionClient = await createClient(options, aws, options.region, SOCKET_TIMEOUT_MS)
   // If no region is configured, any will do: most other servers ignore it, and AWS redirects to the bucket's region.
   const region = await regionClient.config.region().catch(() => 'us-east-1')
   regionClient.destroy()
 
   const clients = {
-    normal: await createClient(options, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
-    slow: await createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
+    normal: await createClient(options, aws, region, options.socketTimeout ?? SOCKET_TIMEOUT_MS),
+    slow: await createClient(options, aws, region, SLOW_SOCKET_TIMEOUT_MS),
   }
 
   for (const client of Object.values(clients)) {
@@ -304,7 +331,8 @@ export class S3Connection {
   readonly where: string
   readonly #prefix: string
   #clients: Promise<S3Clients> | null = null
-  #server: string
+  #server = 'S3'
+  #aws: AwsSettings | null = null
   /** How far the server's clock is ahead of this machine's. */
   #clockSkew = 0
 
@@ -313,12 +341,10 @@ export class S3Connection {
     this.options = options
     this.#prefix = root
     this.where = where
-    const endpoint = findEndpoint(options)
-    this.#server = endpoint === undefined ? 'AWS S3' : `S3 at ${endpoint}`
   }
 
   get location(): S3Location {
-    return { where: this.where, bucket: this.options.bucket, server: this.#server }
+    return { where: this.where, bucket: this.options.bucket, server: this.#server, aws: this.#aws }
   }
 
   /** Returns the bucket and the full key of the object with this name in the store. */
@@ -337,11 +363,13 @@ export class S3Connection {
   }
 
   async #open(): Promise<S3Clients> {
-    this.#clients ??= openClients(this.options, (time) => {
+    this.#aws = await readAwsSettings()
+    const options = applyAwsSettings(this.options, this.#aws)
+    const clients = await openClients(options, this.#aws, (time) => {
       this.#clockSkew = time - Date.now()
     })
-    const clients = await this.#clients
-    if (this.#server === 'AWS S3') this.#server = `AWS S3 in ${await clients.normal.config.region()}`
+    this.#server =
+      options.endpoint === undefined ? `AWS S3 in ${await clients.normal.config.region()}` : `S3 at ${options.endpoint}`
     return clients
   }
 
@@ -355,7 +383,8 @@ export class S3Connection {
     // Many parallel requests share one signal, so turn off Node's warning about too many listeners.
     setMaxListeners(0, signal)
     try {
-      const sdkClient = (await this.#open())[client]
+      this.#clients ??= this.#open()
+      const sdkClient = (await this.#clients)[client]
       return await withRenewedCredentials(sdkClient, () => sdkClient.send(command, { abortSignal: signal }))
     } catch (error) {
       signal.throwIfAborted()

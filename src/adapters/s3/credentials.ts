@@ -3,12 +3,21 @@
 import type { S3Client } from '@aws-sdk/client-s3'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
 
-/** The SDK's default chain, but it reads the shared files again whenever it looks for credentials. */
+const ignore = (): void => {}
+
+/**
+ * The SDK's default chain, but it reads the shared files again whenever it looks for credentials. Without a logger, it
+ * would print a long warning if both AWS_PROFILE and access keys are set.
+ */
 export const createUncachedProvider: typeof defaultProvider = (options) =>
-  defaultProvider({ ...options, ignoreCache: true })
+  defaultProvider({
+    ...options,
+    ignoreCache: true,
+    logger: { debug: ignore, info: ignore, warn: ignore, error: ignore },
+  })
 
 /** The answers of AWS, MinIO and Ceph to a session that has ended or to a key that was replaced. */
-const STALE_CREDENTIALS_ERRORS = new Set([
+export const STALE_CREDENTIALS_ERRORS = new Set([
   'ExpiredToken',
   'ExpiredTokenException',
   'TokenRefreshRequired',

@@ -1,6 +1,7 @@
 // Creates login tokens for Amazon MSK with IAM. A token is a signed URL, which kdr sends to the brokers and never
 // requests itself. The credentials come from AWS's default provider chain, or from a role that is assumed with them.
 import { createHash, createHmac } from 'node:crypto'
+import type { AgentOptions } from 'node:https'
 import { getDefaultRoleAssumer, getDefaultRoleAssumerWithWebIdentity } from '@aws-sdk/client-sts'
 import { fromIni } from '@aws-sdk/credential-provider-ini'
 import { defaultProvider } from '@aws-sdk/credential-provider-node'
@@ -8,6 +9,7 @@ import { SignatureV4 } from '@smithy/signature-v4'
 import { compact, omitUndefined } from '../../../collections.ts'
 import { errorMessage, KdrError, TransientError } from '../../../errors.ts'
 import { type AwsIamLogin, type ExpiringToken, nameLoginSetting } from '../../../model/connection.ts'
+import { adviseOnAwsSession, getAwsSecureContext, readAwsSettings } from '../../aws/settings.ts'
 import { openProxyAgents } from '../../http/proxy.ts'
 import type { SaslEnvironment } from './tokens.ts'
 
@@ -83,16 +85,19 @@ const createCredentialsProvider = async (
   // Set this before the first client is created. With any other value, the SDK prints a warning about Node 20.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] = 'true'
   const stsRegion = role?.stsRegion ?? region
+  const httpsAgent: AgentOptions = { secureContext: getAwsSecureContext(await readAwsSettings(profile)) }
   const requestHandler = {
     connectionTimeout: STS_TIMEOUT_MS,
     socketTimeout: STS_TIMEOUT_MS,
-    ...(await openProxyAgents(env)),
+    httpsAgent,
+    ...(await openProxyAgents(env, httpsAgent)),
   }
   const sts = omitUndefined({ region: stsRegion, useFipsEndpoint: role?.fips, requestHandler })
   const assumeRole = getDefaultRoleAssumer(sts)
   const assumeWithWebIdentity = getDefaultRoleAssumerWithWebIdentity(sts)
   const options: NonNullable<Parameters<typeof defaultProvider>[0]> = {
     ignoreCache: true,
+    clientConfig: { requestHandler },
     roleAssumer: (source, request) => assumeRole(source, withFixedSessionName(request)),
     roleAssumerWithWebIdentity: (request) => assumeWithWebIdentity(withFixedSessionName(request)),
   }
@@ -135,8 +140,11 @@ export const createMskTokenSigner = (
       hint: login.spelling === undefined ? 'Set kafka.sasl.region, or AWS_REGION.' : 'Set AWS_REGION.',
     })
 
-  const provider = createCredentialsProvider(login, region, env)
-  const provide = async () => (await provider)()
+  let provider: ReturnType<typeof createCredentialsProvider> | undefined
+  const provide = async () => {
+    provider ??= createCredentialsProvider(login, region, env)
+    return (await provider)()
+  }
   const hostname = `kafka.${region}.amazonaws.com${china}`
   const request = {
     method: 'GET',
@@ -148,11 +156,15 @@ export const createMskTokenSigner = (
   }
 
   let hasWorked = false
-  const toNoTokenError = (cause: unknown): KdrError => {
+  const toNoTokenError = async (cause: unknown): Promise<KdrError> => {
+    const renewal =
+      (cause as Error).name === 'CredentialsProviderError'
+        ? adviseOnAwsSession(await readAwsSettings(login.profile))
+        : null
     const settings = nameLoginSetting('awsRole', login.spelling)
     const options = {
       code: 'no-token' as const,
-      hint: `Check ${settings}. aws sts get-caller-identity has to work.`,
+      hint: renewal ?? `Check ${settings}. aws sts get-caller-identity has to work.`,
       cause,
     }
     const message = `AWS gave no credentials: ${errorMessage(cause)}`
@@ -163,7 +175,7 @@ export const createMskTokenSigner = (
   }
 
   return async () => {
-    const credentials = await provide().catch((cause: unknown) => Promise.reject(toNoTokenError(cause)))
+    const credentials = await provide().catch(async (cause: unknown) => Promise.reject(await toNoTokenError(cause)))
     hasWorked = true
     onSecrets(compact([credentials.secretAccessKey, credentials.sessionToken]))
 

@@ -4,6 +4,7 @@ import type { Command } from 'commander'
 import type { EventSink } from '../engine/events.ts'
 import type { ExitName } from '../errors.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
+import type { PlatformLocation } from '../model/location.ts'
 import { CLUSTER_FLAGS, type CommonOptions, type Flag, type FlagTable, type OptionsOf } from './flags.ts'
 import type { Interruption } from './signals.ts'
 import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
@@ -31,6 +32,11 @@ export interface Invocation<Options = CommonOptions> {
    * unless a flag gives another login.
    */
   readonly usesRebuildLogin?: boolean
+  /** Where an earlier run has acted, if the command continues or describes that run. */
+  readonly earlierRun?: {
+    readonly locate: (cluster: string) => PlatformLocation | undefined
+    readonly isFromColleague: boolean
+  }
   /** Receives the events of the recovery. A command that runs several recoveries in a row sets this to follow them. */
   readonly onRunEvent?: EventSink
 }

@@ -90,7 +90,7 @@ clusters:
   #       namespace: kafka
   #       # Default: KUBECONFIG, then ~/.kube/config, then the service account of the pod that kdr runs in.
   #       kubeconfig: /home/me/.kube/config
-  #       # Default: the current context. A run keeps the context it began with.
+  #       # Always set it. Without it, kdr follows the current context, which may be another cluster.
   #       context: production
   #       # Needed only for pods with labels of your own. kdr knows those of Strimzi, Bitnami and Confluent, and app=kafka,
   #       # app=zookeeper, app=controller, app=schema-registry and app=kafka-connect.
@@ -260,7 +260,7 @@ export interface DiscoveredPlatform {
   readonly what: string
   readonly platform:
     | { readonly kind: 'kubernetes'; readonly context: string | null; readonly namespace: string }
-    | { readonly kind: 'docker'; readonly project: string }
+    | { readonly kind: 'docker'; readonly project: string; readonly context?: string | null }
 }
 
 const toYamlScalar = (text: string): string => stringify(text, { lineWidth: 0 }).trim()
@@ -284,7 +284,8 @@ const renderPlatformLines = ({ platform }: DiscoveredPlatform): readonly string[
     ? [
         'docker:',
         `  project: ${toYamlScalar(platform.project)}`,
-        '  # Default: DOCKER_HOST, then the current Docker context.',
+        ...(platform.context ? [`  context: ${toYamlScalar(platform.context)}`] : []),
+        '  # Without context or host: DOCKER_HOST, then the current Docker context.',
         '  # host: ssh://ops@kafka-host',
       ]
     : compact([

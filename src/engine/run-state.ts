@@ -7,6 +7,7 @@
 import { pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
+import { type PlatformLocation, readRunLocation } from '../model/location.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
@@ -36,6 +37,7 @@ export interface PastStep {
 
 export interface RunState
   extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest' | 'ownSteps'> {
+  readonly location?: PlatformLocation | undefined
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
   /** Keys of the steps that were ever done, or had nothing to do. */
@@ -129,6 +131,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     run,
     scenario,
     identity,
+    location: readRunLocation(first),
     cluster,
     options,
     planDigest,

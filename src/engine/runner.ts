@@ -25,6 +25,7 @@ import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import { adviseAfterRun, concludeAdvice } from './advice.ts'
 import { ApprovalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
+import { explainChangedTarget } from './changed-target.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
 import { findIncidentRuns, type IncidentRun } from './incident.ts'
@@ -256,11 +257,8 @@ const resumeRun = async <Options>(
 
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (!isSameCluster(target, past.identity)) {
-    throw new KdrError(`run ${run} belongs to ${past.identity}, but ${target.cluster} is now ${target.identity}`, {
-      code: 'target-changed',
-      exit: 'refused',
-      hint: 'start a new run on the new target',
-    })
+    const { why, hint } = explainChangedTarget(past, target)
+    throw new KdrError(why, { code: 'target-changed', exit: 'refused', hint })
   }
   if (past.finished !== null && isRunFinal(past.finished))
     throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, {
@@ -329,7 +327,7 @@ const runLocked = async (
   fresh: boolean,
 ): Promise<RunResult> => {
   // Use this machine's names for the cluster. A colleague who began the run may have had other names for it.
-  const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']) }
+  const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']), location: target.location }
   const context = new RunContext(deps, folder, journal, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   // At a terminal, each question comes with the list of the remaining changes. A run without a terminal needs that list

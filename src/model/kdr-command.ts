@@ -101,7 +101,7 @@ const findSelectors = (words: readonly string[]): readonly Selector[] => {
   return words.includes('--help') ? [] : (table[words.slice(0, 2).join(' ')] ?? table[words[0] ?? ''] ?? [])
 }
 
-/** The flags that locate a cluster. They cannot be combined with `--cluster`. */
+/** The flags that locate a cluster. Only `--context` can be combined with `--cluster`. */
 const LOCATING_FLAGS = ['--bootstrap', '--namespace', '--context', '--project']
 
 /** The flags that say how one machine reaches the cluster. */

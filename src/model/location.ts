@@ -1,6 +1,8 @@
 // Says where a cluster runs: in which Kubernetes cluster and namespace, or on which Docker engine. The name of a cluster
 // does not tell that, because a configuration without a context follows the current one.
 import { compact } from '../collections.ts'
+import type { Instant } from '../units.ts'
+import { shellQuote } from './escaping.ts'
 
 interface KubernetesLocation {
   /** Null if kdr runs in a pod of that Kubernetes cluster. */
@@ -28,3 +30,48 @@ export const formatLocation = (location: PlatformLocation): string =>
       ? [`server ${location.server}`, location.namespace !== undefined && `namespace ${location.namespace}`]
       : [`Docker engine ${location.engine}`, `project ${location.project}`]),
   ]).join(', ')
+
+export const getLocationAddress = (location: PlatformLocation): string =>
+  'server' in location ? location.server : location.engine
+
+/** Returns the location in the first line of a journal. Older releases have it only in their identity. */
+export const readRunLocation = (started: {
+  readonly platform: string
+  readonly identity: string
+  readonly location?: PlatformLocation
+}): PlatformLocation | undefined => {
+  const [, context, server] = /^(.*)\|([^|]*)\|[^|]*$/s.exec(started.identity) ?? []
+  return started.location ?? (started.platform === 'kubernetes' && context && server ? { context, server } : undefined)
+}
+
+/** A place in which kdr has seen a cluster's brokers. */
+export interface ClusterSighting {
+  readonly at: Instant
+  readonly location: PlatformLocation
+}
+
+/**
+ * Compares two locations. Two names of a context may mean one server. Tunnels to two servers may use the same local
+ * port, so on a loopback address the names count too.
+ */
+export const isSameLocation = (one: PlatformLocation, other: PlatformLocation): boolean => {
+  const address = getLocationAddress(one)
+  const names = compact([one, other].map((each) => ('server' in each ? each.namespace : each.project)))
+  const isOtherTunnel = /\/\/(?:localhost|127\.[\d.]+|\[::1\]):/.test(address) && one.context !== other.context
+  return address === getLocationAddress(other) && new Set(names).size <= 1 && !isOtherTunnel
+}
+
+/** Formats a kubectl command for code that has a survey, but not the commands of the platform. */
+export const formatKubectlAt = (
+  { location }: { readonly location?: PlatformLocation | undefined },
+  args: string,
+): string => {
+  const { namespace = 'NAMESPACE', context, kubeconfig }: Partial<KubernetesLocation> = location ?? {}
+  const flags = [context && ['--context', context], kubeconfig && ['--kubeconfig', kubeconfig]].flatMap(
+    (each) => each || [],
+  )
+  return `${['kubectl', '-n', namespace, ...flags].map(shellQuote).join(' ')} ${args}`
+}
+
+export const describeMove = (from: PlatformLocation): string =>
+  `kdr last saw this cluster somewhere else: in ${formatLocation(from)}`

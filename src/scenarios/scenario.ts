@@ -20,6 +20,7 @@ import type { HealthThresholds } from '../judgement/findings.ts'
 import type { StoreComparer } from '../judgement/store-evidence.ts'
 import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
+import type { PlatformLocation } from '../model/location.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
@@ -53,6 +54,8 @@ export interface RebuildOptions {
   readonly backup: RestoreOptions | null
   /** Id of the cluster that was backed up; null or omitted: not known. */
   readonly backupOf?: string | null
+  /** Where kdr last saw the cluster. It is set only if the rebuild deploys somewhere else. */
+  readonly movedFrom?: PlatformLocation
   /**
    * Set if the cluster is built from the Kubernetes resources in the backup, and not from `deployment`. With `new` it
    * gets new disks and a restore. With `kept` it starts on its surviving volumes without a restore.

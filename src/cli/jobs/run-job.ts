@@ -6,6 +6,7 @@ import { randomBytes } from 'node:crypto'
 import type { JournalOutcome } from '../../engine/events.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../errors.ts'
 import { advise, formatKdrCommand, type Message, spellCommands } from '../../model/advice.ts'
+import { formatLocation } from '../../model/location.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { listRunsOf } from '../../report/history.ts'
 import { plural } from '../../units.ts'
@@ -13,6 +14,7 @@ import type { Invocation } from '../invocation.ts'
 import { getFollowJobCommand } from '../output/run-messages.ts'
 import { createCommandRunId, openCommandJournal } from '../run/command-journal.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
+import { locatePlatform } from '../wiring/location.ts'
 import { abortAfter } from '../wiring/timeouts.ts'
 import { type LocalState, openLocalState, resolveChosenCluster } from '../wiring/world.ts'
 import { detachOrDeleteJob, type JobTask } from './follow-job.ts'
@@ -183,6 +185,8 @@ export const startAndFollowJob = async <T>(
   try {
     interruption.setBackgroundWork(`Job ${job}`)
     if (options.follow === undefined) {
+      const location = await locatePlatform(chosen.settings.platform, invocation.env)
+      if (location) jobs.note(`Where: ${formatLocation(location)}`)
       await jobs.start(job, task)
       jobs.note(`Job ${job} runs ${command} in ${plural(task.workers, 'pod')} of namespace ${namespace}`)
     }

@@ -12,6 +12,7 @@ import { compact, unique } from '../../collections.ts'
 import { readAdvice } from '../../engine/old-journals.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, type Message, spellParts } from '../../model/advice.ts'
+import { readRunLocation } from '../../model/location.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -302,9 +303,18 @@ export const withClusterOfSummary = <Options extends Invocation['options']>(
 ): Invocation<Options> => {
   if (summary.started === null) return invocation
   const { cluster, clusterFlags, config } = summary.started
-  if (!isFromColleague(summary)) return withClusterOfRun(invocation, { cluster, clusterFlags, config })
-  if (invocation.globals.cluster !== undefined || hasClusterFlags(invocation)) return invocation
-  return withClusterOfRun(invocation, { cluster, clusterFlags })
+  const { location = readRunLocation(summary.started), pairLocations } =
+    summary.lines.findLast((line) => line.type === 'run.resumed') ?? summary.started
+  // The location of a failover is that of its target only.
+  const isPair = isPairRunKind(summary.started.scenario)
+  const locate = (name: string) => (isPair ? pairLocations?.[name] : location)
+  const located = { ...invocation, earlierRun: { locate, isFromColleague: isFromColleague(summary) } }
+  if (!isFromColleague(summary)) return withClusterOfRun(located, { cluster, clusterFlags, config })
+
+  // --context alone only says how this machine reaches the cluster of the run.
+  const { context: _, ...options }: Invocation['options'] = invocation.options
+  if (invocation.globals.cluster !== undefined || hasClusterFlags({ ...invocation, options })) return located
+  return withClusterOfRun(located, { cluster, clusterFlags })
 }
 
 /**

@@ -232,7 +232,7 @@ interface ListedCluster {
   readonly flags: readonly string[]
 }
 
-type PlatformLocation = {
+type ConfiguredPlace = {
   readonly kind: string
   readonly project?: string
   readonly namespace?: string
@@ -243,7 +243,7 @@ type PlatformLocation = {
  * Whether two locations are the same. A configured cluster without a context uses the current one, so it matches any
  * context.
  */
-const isSameLocation = (one: PlatformLocation, other: PlatformLocation): boolean =>
+const isSamePlace = (one: ConfiguredPlace, other: ConfiguredPlace): boolean =>
   one.kind === other.kind &&
   one.project === other.project &&
   one.namespace === other.namespace &&
@@ -261,7 +261,7 @@ const findLabPlatform = (labs: LabLookup, name: string): PlatformSettings | null
   }
 }
 
-const listConfiguredLocations = ({ config, configured }: NamedClusters): readonly (PlatformLocation | null)[] =>
+const listConfiguredLocations = ({ config, configured }: NamedClusters): readonly (ConfiguredPlace | null)[] =>
   configured.map((name) => {
     const { docker, kubernetes, ...others } = config.settings.clusters?.[name]?.platform ?? {}
     if (docker !== undefined) return { kind: 'docker', project: docker.project }
@@ -278,14 +278,12 @@ const listConfiguredLocations = ({ config, configured }: NamedClusters): readonl
 export const filterUnnamedClusters = (
   searches: readonly ClusterSearchResult[],
   labs: LabLookup,
-  others: readonly (PlatformLocation | null)[] = [],
+  others: readonly (ConfiguredPlace | null)[] = [],
 ): readonly DiscoveredCluster[] => {
   const namedLocations = [...labs.list().map((name) => findLabPlatform(labs, name)), ...others]
   return searches
     .flatMap(({ found }) => found)
-    .filter(
-      ({ platform }) => !namedLocations.some((location) => location !== null && isSameLocation(location, platform)),
-    )
+    .filter(({ platform }) => !namedLocations.some((location) => location !== null && isSamePlace(location, platform)))
 }
 
 /** Discovers the clusters that are not labs, for a new configuration. */

@@ -202,6 +202,13 @@ const CLUSTER_FLAG_NAMES = ['bootstrap', 'namespace', 'release', 'context', 'pro
 
 export type ClusterFlags = Pick<CommonOptions, (typeof CLUSTER_FLAG_NAMES)[number]>
 
+/** Beside --cluster, --context names no other cluster. It only replaces the configured context. */
+const listGivenFlags = ({ options, globals }: Pick<Invocation, 'options' | 'globals'>) =>
+  CLUSTER_FLAG_NAMES.filter(
+    (name) =>
+      options[name] !== undefined && !(name === 'context' && options.context?.trim() && globals.cluster !== undefined),
+  )
+
 const NAMESPACE_PATTERN = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/
 
 /**
@@ -209,7 +216,7 @@ const NAMESPACE_PATTERN = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/
  * contradict each other or --cluster, and for an empty value, as from an unset variable of a script.
  */
 export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlags | null => {
-  const given = CLUSTER_FLAG_NAMES.filter((name) => options[name] !== undefined)
+  const given = listGivenFlags({ options, globals })
   const [first] = given
   if (first === undefined) return null
 
@@ -246,8 +253,8 @@ export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlag
 }
 
 /** Whether any flag that names a cluster by its location is given, valid or not. */
-export const hasClusterFlags = ({ options }: Pick<Invocation, 'options'>): boolean =>
-  CLUSTER_FLAG_NAMES.some((name) => options[name] !== undefined)
+export const hasClusterFlags = (invocation: Pick<Invocation, 'options' | 'globals'>): boolean =>
+  listGivenFlags(invocation).length > 0
 
 /** Returns the same invocation for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
@@ -256,10 +263,10 @@ export const withClusterName = (invocation: Invocation, cluster: string): Invoca
 }
 
 /**
- * The flags that must have the same value when a run is resumed. --bootstrap is not among them, because addresses can
- * change.
+ * The flags that must have the same value when a run is resumed. --bootstrap and --context are not among them, because
+ * addresses and names can change.
  */
-const STABLE_CLUSTER_FLAGS = ['namespace', 'release', 'context', 'project'] as const
+const STABLE_CLUSTER_FLAGS = ['namespace', 'release', 'project'] as const
 
 interface ClusterOfRun {
   readonly cluster: string

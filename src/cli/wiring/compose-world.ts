@@ -66,6 +66,7 @@ import {
   pickZooKeeperReader,
 } from './port-halves.ts'
 import { loadSavedNodes, openSavedWorkloads } from './saved-nodes.ts'
+import { withSighting } from './sightings.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
 
@@ -202,6 +203,8 @@ const openPlatform = async (
 
     return openDocker({
       ...platform,
+      // Printed commands name the context, because the current one may change.
+      context: platform.context ?? (await locatePlatform(platform, env))?.context ?? null,
       cluster,
       env,
       deployment,
@@ -285,6 +288,7 @@ export const composeWorld = async (
   } = shareNodeLists(
     {
       ...reader,
+      members: withSighting(reader.members, chosen, location, invocation),
       identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
       commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
     },

@@ -13,6 +13,7 @@ import type { PairPorts, PairSide } from '../../ports/pair.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseNamedCluster, type LabLookup, loadCommandConfig, withClusterName } from './cluster-names.ts'
+import { applyContext } from './location.ts'
 import { computeRequestTimeout } from './timeouts.ts'
 import { openLabLookup } from './world.ts'
 import type { World } from './world-type.ts'
@@ -81,7 +82,11 @@ const openSideWorld = async (
   access: 'read' | 'write',
   labs?: LabLookup,
 ) => {
-  const chosen = chooseNamedCluster(withClusterName(invocation, cluster), labs ?? (await openLabLookup(invocation.env)))
+  const named = chooseNamedCluster(withClusterName(invocation, cluster), labs ?? (await openLabLookup(invocation.env)))
+  const { platform } = named.settings
+  // The --context of a resume must not move a cluster that has a context of its own.
+  const lacksContext = invocation.earlierRun && platform.kind === 'kubernetes' && platform.context === null
+  const chosen = await applyContext(named, invocation, lacksContext ? invocation.options.context : undefined)
   const { composeWorld } = await import('./compose-world.ts')
   return composeWorld(chosen, access, invocation).catch((error: Error) => {
     // Without configured addresses, only the platform could have found the brokers.

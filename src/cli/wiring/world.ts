@@ -20,6 +20,7 @@ import type { Instant, Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { refineSelection, registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
+import { applyContext } from './location.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
@@ -111,7 +112,8 @@ export const resolveChosenCluster = async (
   invocation: Invocation,
   access: 'read' | 'write' = 'read',
 ): Promise<ChosenCluster> => {
-  const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  const selected = await selectCluster(invocation, await openLabLookup(invocation.env), access)
+  const chosen = await applyContext(selected, invocation, invocation.options.context)
   // Suggested commands contain these names, so they must never be hidden as a part of a secret.
   registerPublicNames([chosen.name, ...(chosen.flags ?? []), ...Object.values(chosen.settings.platform)])
   if (!invocation.isOtherCluster)

@@ -96,7 +96,10 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] }
 
 /** Builds the tasks for a cluster that is gone while all its volumes are kept. They restore and delete nothing. */
-const wireKeptVolumes = ({ thresholds, stability }: RecoveryOptions, loss: LossMeter): Partial<CompleteLossTasks> => {
+const wireKeptVolumes = (
+  { thresholds, stability, rebuild }: RecoveryOptions,
+  loss: LossMeter,
+): Partial<CompleteLossTasks> => {
   const newBrokers = recordNewBrokers()
   // The criteria by which the recovery is verified. `through` lists the brokers that kdr's test records must pass
   // through, and `before` gives the state of the cluster before the recovery, if there is one to compare with.
@@ -111,7 +114,7 @@ const wireKeptVolumes = ({ thresholds, stability }: RecoveryOptions, loss: LossM
 
   return {
     checkLoss: checkKeptVolumes(),
-    deploy: startOnKeptVolumes(),
+    deploy: startOnKeptVolumes(rebuild?.movedFrom),
     waitForQuorum: waitForNewQuorum(),
     waitForBrokers: waitForNewBrokers(),
     checkNewCluster: [newBrokers.step, ...manageKeptTopics()],
@@ -269,7 +272,7 @@ const wireRestore = (
     findApplications: applications.step,
     stopApplications: stopApplications(applications, { isRestored: () => coverage.value().whole, checkStillLost }),
     setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lossCheck.value().how === 'old')],
-    deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses),
+    deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses, rebuild?.movedFrom),
     waitForQuorum: waitForNewQuorum(),
     waitForBrokers: waitForNewBrokers(),
     keepClientsOut: fence.steps,

@@ -23,6 +23,7 @@ import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isKnownAs } from '../../model/known.ts'
+import { describeMove, formatLocation, type PlatformLocation } from '../../model/location.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -32,6 +33,8 @@ import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { applyRefusal, trackRefusal } from './refused-login.ts'
 
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
+  /** Where kdr deploys, in words. The journals of older versions lack this field. */
+  readonly location: string | null
   /** The objects that kdr creates. `changes` has the existing objects that it changes. */
   readonly creations: readonly string[]
   readonly changes: readonly string[]
@@ -114,19 +117,34 @@ const createRegistrationPoll = (world: WriteWorld): (() => Promise<boolean>) => 
   }
 }
 
-export const applyDeployment = (files: readonly string[], declared: DeclaredLosses): Step =>
+export const applyDeployment = (
+  files: readonly string[],
+  declared: DeclaredLosses,
+  movedFrom?: PlatformLocation,
+): Step =>
   buildDeployStep(files, [...declared.goneNodes, ...declared.gone.map(String)], {
+    movedFrom,
     id: 'apply-deployment',
     title: 'Build the cluster again from its deployment files',
     why: 'Every node starts on a new, empty disk. Together they form one new cluster.',
     guards: [noOldDataGuard(declared)],
   })
 
+/** Both places belong in the sentence of the question, because a small screen leaves details out. */
+const describeDestination = (location: string | null, movedFrom?: PlatformLocation): string =>
+  compact([Boolean(location) && `, in ${location}`, movedFrom && `; ${describeMove(movedFrom)}`]).join('')
+
 /** Builds a step that applies deployment files. `lost` names what the operator has declared gone for good. */
 export const buildDeployStep = (
   files: readonly string[],
   lost: readonly string[],
-  spec: Pick<WriteStepSpec<ApplyDeploymentTarget>, 'id' | 'title' | 'why' | 'guards'>,
+  {
+    movedFrom,
+    ...spec
+  }: { readonly movedFrom: PlatformLocation | undefined } & Pick<
+    WriteStepSpec<ApplyDeploymentTarget>,
+    'id' | 'title' | 'why' | 'guards'
+  >,
 ): Step =>
   act<ApplyDeploymentTarget>({
     ...spec,
@@ -135,7 +153,7 @@ export const buildDeployStep = (
     aspects: ['members', 'volumes', 'deployment'],
     budget: { expected: minutes(3), deadline: minutes(30) },
     resolve: async (world) => {
-      const { deployment } = await world.survey()
+      const { deployment, target } = await world.survey()
       if (!deployment.known)
         return {
           unknown: `the changes of the deployment could not be read: ${deployment.why}`,
@@ -152,11 +170,19 @@ export const buildDeployStep = (
       const listChanges = (kind: 'create' | 'change') =>
         changes.flatMap(({ what, change }) => (change === kind ? [`${change} ${what}`] : []))
       return {
-        target: { source, digest, creations: listChanges('create'), changes: listChanges('change'), diff, followUps },
+        target: {
+          source,
+          digest,
+          creations: listChanges('create'),
+          changes: listChanges('change'),
+          diff,
+          followUps,
+          location: target.location ? formatLocation(target.location) : null,
+        },
       }
     },
-    preview: ({ source, creations, changes, diff }) => ({
-      sentence: `apply ${source}: ${compact([creations.length > 0 && `${creations.length} to create`, changes.length > 0 && `${changes.length} to change`]).join(', ')}`,
+    preview: ({ source, creations, changes, diff, location }) => ({
+      sentence: `apply ${source}: ${compact([creations.length > 0 && `${creations.length} to create`, changes.length > 0 && `${changes.length} to change`]).join(', ')}${describeDestination(location, movedFrom)}`,
       // List the objects by name, so that the operator can spot a wrong namespace, or an empty volume in place of an
       // external one.
       changes: compact([

@@ -9,6 +9,7 @@ import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { adviseOnUnknown, kdr, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
+import type { PlatformLocation } from '../../model/location.ts'
 import { buildLossFinding } from '../../model/loss.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
@@ -57,8 +58,9 @@ const allVolumesKeptGuard: Guard<unknown> = defineGuard({
   },
 })
 
-export const startOnKeptVolumes = (): Step =>
+export const startOnKeptVolumes = (movedFrom?: PlatformLocation): Step =>
   buildDeployStep([], [], {
+    movedFrom,
     id: 'start-on-kept-volumes',
     title: 'Build the cluster again on its kept volumes',
     why: 'Every node gets its old volume and its old id, and the cluster its old id. No volume is formatted.',

@@ -16,6 +16,7 @@ import { advise, kdr } from '../../../model/advice.ts'
 import { plural } from '../../../units.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { type DiscoveredCluster, discoverUnnamedClusters } from '../../wiring/cluster-discovery.ts'
+import { locatePlatform } from '../../wiring/location.ts'
 import { readCommandConfig, resolveKafkaAccess } from '../../wiring/select-cluster.ts'
 import { openLabLookup } from '../../wiring/world.ts'
 
@@ -50,6 +51,13 @@ const configExistsError = (path: string): KdrError =>
 const toConfigPlatforms = ({ what, platform }: DiscoveredCluster): readonly DiscoveredPlatform[] =>
   platform.kind === 'kubernetes' || platform.kind === 'docker' ? [{ what, platform }] : []
 
+/** Names the current Docker context, so that a later switch does not move the cluster. DOCKER_HOST has no context. */
+const pinDockerContext = async (cluster: DiscoveredCluster, env: Invocation['env']): Promise<DiscoveredCluster> => {
+  const { platform } = cluster
+  if (platform.kind !== 'docker' || env['DOCKER_HOST']) return cluster
+  return { ...cluster, platform: { ...platform, context: (await locatePlatform(platform, env))?.context ?? 'default' } }
+}
+
 /** Returns the text of the file, and the clusters that kdr has found for it. */
 const buildConfigFile = async (invocation: InvocationOf<typeof spec>) => {
   const { options, globals, env } = invocation
@@ -67,7 +75,8 @@ const buildConfigFile = async (invocation: InvocationOf<typeof spec>) => {
   })
   if (bootstrap.length > 0) return { text: renderBootstrapConfig(globals.cluster ?? 'kafka', kafka), found: [] }
 
-  const found = (await discoverUnnamedClusters(invocation, await openLabLookup(env))).flatMap(toConfigPlatforms)
+  const discovered = await discoverUnnamedClusters(invocation, await openLabLookup(env))
+  const found = (await Promise.all(discovered.map((each) => pinDockerContext(each, env)))).flatMap(toConfigPlatforms)
   if (commandConfig !== undefined && found.length !== 1)
     throw usageError(
       `${commandConfig} has no bootstrap.servers, and kdr found ${plural(found.length, 'cluster')} that it may belong to`,

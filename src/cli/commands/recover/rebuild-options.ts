@@ -20,6 +20,7 @@ import { KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
 import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
 import { mayBeUnmounted } from '../../../model/disks.ts'
+import { describeMove, isSameLocation } from '../../../model/location.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { RebuildQuery } from '../../../model/rebuild.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -47,6 +48,7 @@ import {
   resolveBackupName,
   withStore,
 } from '../../wiring/backup-store.ts'
+import { findLastLocation } from '../../wiring/sightings.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { type RestoreFlagValues, readRestoreFlags } from '../backup/restore/flags.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
@@ -368,6 +370,19 @@ const chooseRebuildSource = async (
   return { fromBackup: plan?.keptVolumes === undefined ? 'new' : 'kept' }
 }
 
+/** Also prints a note, because the run may stop applications before it asks about the deployment. */
+const findMove = async (
+  invocation: Invocation,
+  world: World,
+  pinned: PinnedBackup,
+): Promise<Pick<RebuildOptions, 'movedFrom'>> => {
+  if (world.location === undefined) return {}
+  const movedFrom = await findLastLocation(invocation, world, pinned)
+  if (movedFrom === undefined || isSameLocation(movedFrom, world.location)) return {}
+  printWrapped(invocation.terminal, `note: ${describeMove(movedFrom)}`)
+  return { movedFrom }
+}
+
 /**
  * Builds the options of a rebuild. It checks the deployment first, so that a wrong path fails before kdr reads the
  * cluster.
@@ -390,6 +405,7 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
 
   return {
     ...pinned,
+    ...(await findMove(invocation, world, pinned)),
     ...(canCompare && { compareDisks: mountsClaims ? 'all' : 'visible' }),
     ...(await chooseRebuildSource(invocation, world, { ...pinned, ...declared })),
     deployment,

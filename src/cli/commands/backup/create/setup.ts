@@ -31,6 +31,7 @@ import {
   openBackupStore,
 } from '../../../wiring/backup-store.ts'
 import { saveNodes } from '../../../wiring/saved-nodes.ts'
+import { saveLocation } from '../../../wiring/sightings.ts'
 import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
@@ -113,6 +114,7 @@ export const createDeploymentExporter = (
 
     // Also save the roles of the nodes in the store, so that kdr still knows them when their containers are gone.
     await saveNodes(invocation, world, store, signal)
+    await saveLocation(world, store, signal)
     const deadline = clock.deadline(DEPLOYMENT_TIMEOUT_MS, signal)
     const getId = async () => (await kafka.partialMetadata([], deadline)).clusterId
     const saved = await platform.rebuild?.saved?.read({ getId, encrypted: encryption !== null }, deadline).catch(

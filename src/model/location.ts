@@ -61,16 +61,22 @@ export const isSameLocation = (one: PlatformLocation, other: PlatformLocation): 
   return address === getLocationAddress(other) && new Set(names).size <= 1 && !isOtherTunnel
 }
 
-/** Formats a kubectl command for code that has a survey, but not the commands of the platform. */
+/** Where a printed command must act. Without `context` or `kubeconfig`, it uses the user's default. */
+interface KubectlPlace {
+  /** Null for an object that has no namespace. If omitted, the operator has to fill it in. */
+  readonly namespace?: string | null
+  readonly context?: string | null
+  readonly kubeconfig?: string | null
+}
+
+/** Formats a kubectl command. Code without the commands of the platform can pass the `target` of a survey. */
 export const formatKubectlAt = (
-  { location }: { readonly location?: PlatformLocation | undefined },
+  { location = {} }: { readonly location?: KubectlPlace | undefined },
   args: string,
 ): string => {
-  const { namespace = 'NAMESPACE', context, kubeconfig }: Partial<KubernetesLocation> = location ?? {}
-  const flags = [context && ['--context', context], kubeconfig && ['--kubeconfig', kubeconfig]].flatMap(
-    (each) => each || [],
-  )
-  return `${['kubectl', '-n', namespace, ...flags].map(shellQuote).join(' ')} ${args}`
+  const { namespace = 'NAMESPACE', context, kubeconfig } = location
+  const flags = Object.entries({ '-n': namespace, '--context': context, '--kubeconfig': kubeconfig })
+  return ['kubectl', ...flags.flatMap(([flag, value]) => (value ? [flag, shellQuote(value)] : [])), args].join(' ')
 }
 
 export const describeMove = (from: PlatformLocation): string =>

@@ -23,16 +23,11 @@ import { omitUndefined, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { VERSION } from '../../version.ts'
 import { loadKubeconfig } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
-import {
-  createKubectlFormatter,
-  formatClientKubectl,
-  type KubectlFormatter,
-  toCommandTarget,
-} from './kubectl-commands.ts'
 import { openKubeLogin } from './login.ts'
 import { type KubeTransport, openKubeTransport } from './network/transport.ts'
 import { honourRetryAfter } from './retry.ts'
@@ -121,10 +116,15 @@ const listHintsByErrorCode = (): Readonly<Record<string, Message>> => ({
   'too-many-requests': 'wait a minute, then run the same command again',
 })
 
+type ApiServerChoice = Pick<KubeClient, 'server' | 'context' | 'kubeconfig' | 'inCluster'>
+
+const formatServerCommand = ({ context, kubeconfig, inCluster }: ApiServerChoice, args: string): string =>
+  formatKubectlAt({ location: { context: inCluster ? null : context, kubeconfig, namespace: null } }, args)
+
 /** The message and hint for a 401, which means bad credentials and not a missing permission. */
 export const KUBE_UNAUTHORIZED = {
   text: 'the API server does not accept the credentials of the kubeconfig (401)',
-  advise: (kubectl: KubectlFormatter) => `log in again, and try ${kubectl('auth whoami', 'cluster')}`,
+  advise: (api: ApiServerChoice) => `log in again, and try ${formatServerCommand(api, 'auth whoami')}`,
 }
 
 export const isKubeUnauthorized = (error: unknown): boolean =>
@@ -138,21 +138,21 @@ const formatAction = ({ verb, resource, name, namespace }: KubeAction, defaultNa
 export const kubeUnreachableError = (client: KubeClient, action: string, cause: unknown): KdrError =>
   new KdrError(`cannot ${action}: ${errorMessage(cause)}`, {
     code: 'kubernetes-unreachable',
-    hint: `check the network up to the API server: ${formatClientKubectl(client, 'cluster-info', 'cluster')}`,
+    hint: `check the network up to the API server: ${formatServerCommand(client, 'cluster-info')}`,
     cause,
   })
 
-const toKubeError = (error: unknown, action: string, server: string, kubectl: KubectlFormatter): KdrError => {
+const toKubeError = (error: unknown, action: string, api: ApiServerChoice): KdrError => {
   if (error instanceof KdrError) return error
   if (!(error instanceof ApiException)) {
-    const message = `cannot ${action}: the API server ${server} did not answer: ${errorMessage(error)}`
-    const hint = `check the kubeconfig, its credentials and the network up to the API server: ${kubectl('cluster-info', 'cluster')}`
+    const message = `cannot ${action}: the API server ${api.server} did not answer: ${errorMessage(error)}`
+    const hint = `check the kubeconfig, its credentials and the network up to the API server: ${formatServerCommand(api, 'cluster-info')}`
     return new KdrError(message, { code: 'kubernetes-unreachable', hint, cause: error })
   }
   const code = ERROR_CODE_BY_STATUS[error.code] ?? 'kubernetes-error'
   const statusMessage = getKubeStatusBody(error)?.['message']
   const text = error.code === 401 ? KUBE_UNAUTHORIZED.text : String(statusMessage ?? `HTTP ${error.code}`)
-  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.advise(kubectl) : listHintsByErrorCode()[code]
+  const hint = error.code === 401 ? KUBE_UNAUTHORIZED.advise(api) : listHintsByErrorCode()[code]
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
@@ -207,7 +207,6 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
   const userAgent = `kdr/${VERSION}`
   const login = openKubeLogin(loaded, choice)
   const transport = openKubeTransport(loaded, login)
-  const kubectl = createKubectlFormatter(toCommandTarget({ ...choice, context, inCluster }))
   const withLogin: KubeClient['withLogin'] = (signal, work) => raceAbort(login.withRenewal(work), signal)
   const configuration: Configuration = createConfiguration({
     baseServer: new ServerConfiguration(server, {}),
@@ -227,7 +226,7 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
       return await honourRetryAfter(() => withLogin(signal, () => fn(options)), signal)
     } catch (error) {
       if (signal.aborted) throw signal.reason
-      throw toKubeError(error, formatAction(action, namespace), server, kubectl)
+      throw toKubeError(error, formatAction(action, namespace), { ...choice, ...loaded })
     }
   }
 

@@ -4,10 +4,10 @@ import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { ApiException, KubeConfig } from '@kubernetes/client-node'
 import { errorMessage, hasCode, usageError } from '../../errors.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { type LoadedKubeconfig, loadKubeconfig, readPemField } from './kubeconfig.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
 import { hasClientCertificate, type KubeUser } from './kubeconfig-schema.ts'
-import { listClusterFlags } from './kubectl-commands.ts'
 import { getLoginProgram, type LoginTerminal } from './login-program.ts'
 
 interface KubeCredentials {
@@ -81,7 +81,7 @@ const sendsCredentials = ({ server, cluster }: LoadedKubeconfig): boolean =>
   /^https:/i.test(server) || cluster['insecure-skip-tls-verify']
 
 const formatWhoami = ({ context }: LoadedKubeconfig, { kubeconfig }: KubeconfigChoice): string =>
-  `kubectl ${listClusterFlags({ context, kubeconfig }).join(' ')} auth whoami`
+  formatKubectlAt({ location: { context, kubeconfig, namespace: null } }, 'auth whoami')
 
 /** Returns the user's login program, unless the user also has a token, a password or a certificate: those win. */
 const findProgram = (kubeconfig: LoadedKubeconfig, choice: KubeconfigChoice) => {

@@ -10,7 +10,6 @@ import { errorMessage, KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
 import { KIB, MIB, type Millis } from '../../../units.ts'
 import { KUBE_UNAUTHORIZED, type KubeClient, kubeUnreachableError } from '../client.ts'
-import { getKubectlScope } from '../kubectl-commands.ts'
 
 /** How a connection ended. `clean` means that the other side closed it after it had sent everything. */
 export interface ConnectionCloseReason {
@@ -55,7 +54,7 @@ const upgradeRefusedError = (
   if (status === 401)
     return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.text}`, {
       code: 'forbidden',
-      hint: KUBE_UNAUTHORIZED.advise(getKubectlScope(client).kubectl),
+      hint: KUBE_UNAUTHORIZED.advise(client),
     })
 
   let reasonText = body.trim()

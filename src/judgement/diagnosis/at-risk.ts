@@ -40,6 +40,7 @@ import {
   ruleMatches,
   ruleUnknown,
 } from './rules.ts'
+import { describeDenyingLeader } from './serving-errors.ts'
 import {
   KEEP_IN_SYNC_BROKERS,
   KEEP_OTHER_BROKERS,
@@ -161,6 +162,18 @@ const checkFailedLogDirs = (survey: SurveyWith<'brokers'>): RuleResult => {
   if (unreadable?.logDirs.known === false)
     return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   return ruleExcluded(AT_RISK, 'no log directory has failed', 'DescribeLogDirs')
+}
+
+const checkDenyingLeaders = (survey: Survey): RuleResult => {
+  const denying = describeDenyingLeader(survey)
+  if (denying === null) return RULE_NOT_APPLICABLE
+  const { leader, brokers, because, repair } = denying
+  return {
+    ...ruleMatches(AT_RISK, because, 'Metadata, ListOffsets', sortIds(brokers)),
+    // Without --if-needed, which would leave a broker running that is registered and in sync.
+    ...adviseRestart(survey, leader, repair, ['--broker', `${leader}`]),
+    doNot: [KEEP_OTHER_BROKERS],
+  }
 }
 
 /** What stops working when an internal topic takes no writes. */
@@ -368,6 +381,7 @@ const RISK_CHECKS = [
   checkTieredEpochs,
   checkAdvertisedAddresses,
   checkFailedLogDirs,
+  checkDenyingLeaders,
   checkTooFewReplicas,
   checkUnderReplicated,
   checkHangingTransactions,

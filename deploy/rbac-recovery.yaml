@@ -24,6 +24,9 @@ rules:
   # Look at disks that no pod mounts, or put a copy of ZooKeeper's data on one: a pod of kdr mounts their claims, and is
   # removed again. kdr creates a missing claim.
   - { apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [create] }
+  # Optional: fit that pod to the namespace's limits, and check that no object selects the labels of diskPod.labels.
+  - { apiGroups: [""], resources: [limitranges, services], verbs: [list] }
+  - { apiGroups: [apps], resources: [daemonsets, replicasets], verbs: [list] }
   # Read disks in a pod, and run tools there.
   - { apiGroups: [""], resources: [pods/exec], verbs: [get, create] }
   # Scale up again what was scaled down.

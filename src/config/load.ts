@@ -6,6 +6,7 @@ import { dirname, join, resolve } from 'node:path'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import { advise, kdrNext } from '../model/advice.ts'
 import type { KafkaLogin } from '../model/connection.ts'
+import type { DiskPodSettings } from '../model/disks.ts'
 import type { Known } from '../model/known.ts'
 import type { PodSelectors, ServiceRoles } from '../model/node.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
@@ -188,6 +189,7 @@ export type PlatformSettings =
       readonly namespace: string
       /** Label selectors by role; other roles have the defaults. */
       readonly selectors: PodSelectors
+      readonly diskPod?: DiskPodSettings
     }
 
 /** A REST service beside Kafka. */

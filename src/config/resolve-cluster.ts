@@ -97,9 +97,16 @@ const resolvePlatform = (
     }
   }
   if (kubernetes !== undefined) {
-    const { context = null, namespace, selectors = {} } = kubernetes
+    const { context = null, namespace, selectors = {}, diskPod } = kubernetes
     const kubeconfig = kubernetes.kubeconfig === undefined ? null : toAbsolute(kubernetes.kubeconfig)
-    return { kind: 'kubernetes', kubeconfig, context, namespace, selectors: omitUndefined(selectors) }
+    return {
+      kind: 'kubernetes',
+      kubeconfig,
+      context,
+      namespace,
+      selectors: omitUndefined(selectors),
+      ...omitUndefined({ diskPod }),
+    }
   }
   return process === undefined ? { kind: 'none' } : { kind: 'process', state: toAbsolute(process.state) }
 }

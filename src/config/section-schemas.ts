@@ -41,10 +41,29 @@ const dockerSchema = strictObjectSchema({
 
 const selectorSchema = v.optional(textSchema('a label selector'))
 
+const metadataKeySchema = v.pipe(
+  v.string(),
+  v.regex(
+    /^(?:[a-z\d.-]+\/)?[A-Za-z\d](?:[\w.-]{0,61}[A-Za-z\d])?$/,
+    'expected a name such as app or example.com/team',
+  ),
+)
+const labelValueSchema = patternSchema(
+  /^(?:[A-Za-z\d](?:[\w.-]{0,61}[A-Za-z\d])?)?$/,
+  'expected a label value such as kdr-disk; put a number, true or false in quotes',
+)
+const diskPodSchema = strictObjectSchema({
+  labels: v.optional(v.record(metadataKeySchema, labelValueSchema, 'expected names and values')),
+  annotations: v.optional(
+    v.record(metadataKeySchema, v.string('expected text in quotes'), 'expected names and values'),
+  ),
+})
+
 const kubernetesSchema = strictObjectSchema({
   kubeconfig: v.optional(pathSchema('the path of a kubeconfig')),
   context: v.optional(textSchema('a context of the kubeconfig')),
   namespace: textSchema('a namespace'),
+  diskPod: v.optional(diskPodSchema),
   selectors: v.optional(
     strictObjectSchema({
       release: v.optional(textSchema('the name of a release')),

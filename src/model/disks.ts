@@ -48,6 +48,12 @@ export const findLastZxid = (names: readonly string[]): bigint | null =>
     return zxid !== null && zxid > (last ?? -1n) ? zxid : last
   }, null)
 
+/** What the configuration adds to the pods in which kdr mounts the disks of stopped nodes. */
+export interface DiskPodSettings {
+  readonly labels?: Readonly<Record<string, string>> | undefined
+  readonly annotations?: Readonly<Record<string, string>> | undefined
+}
+
 /** A file of a node, by its name in its folder. */
 export interface NodeFile {
   readonly name: string

@@ -14,6 +14,7 @@ export type UnknownCode =
   | 'login-refused'
   | 'no-identity'
   | 'no-quorum-leader'
+  | 'no-route'
   | 'no-setting'
   | 'no-topic'
   | 'not-asked'
@@ -71,8 +72,9 @@ const REFUSAL_CODES: readonly ErrorCode[] = [
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
   if (hasCode(error, 'api-not-offered', 'no-platform')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
-  if ([error, error instanceof Error && error.cause].some((each) => hasCode(each, 'authentication-failed')))
-    return 'login-refused'
+  const withCause = [error, error instanceof Error && error.cause]
+  if (withCause.some((each) => hasCode(each, 'authentication-failed'))) return 'login-refused'
+  if (withCause.some((each) => hasCode(each, 'EHOSTUNREACH'))) return 'no-route'
   if (hasCode(error, 'forbidden', ...REFUSAL_CODES)) return 'refused'
   return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
 }

@@ -255,6 +255,11 @@ export interface PlatformReader {
   readonly rebuild: RebuildReader | null
   /** Reads what fills a disk. Omitted if the platform cannot tell. */
   readonly disks?: DiskUsageReader
+  /**
+   * Throws if the platform would refuse the pod that mounts this node's disks while it is stopped. It creates nothing.
+   * Omitted where kdr needs no such pod.
+   */
+  readonly tryDiskPod?: (name: string, signal: AbortSignal) => Promise<void>
   /** Reads the declared topics and users. Omitted if no operator on this platform can manage them. */
   readonly declarations?: DeclarationReader
   /** How the platform runs the nodes that keep data. Omitted if nothing restarts, moves or limits them. */

@@ -231,7 +231,7 @@ const FORWARD_TIMEOUT_MS = seconds(1)
 
 /**
  * Returns the first answer. `direct` is asked only if `forwarded` fails or is late. If neither answers, the result has
- * the reason of `forwarded`.
+ * the reason of `forwarded`, unless kdr has no route to the controllers.
  */
 const raceForwardedAndDirect = async (
   { clock, surveySignal }: SurveyContext,
@@ -248,7 +248,7 @@ const raceForwardedAndDirect = async (
   const firstAnswer = await Promise.race([forwarded, directAnswer])
   if (firstAnswer.known) return firstAnswer
   const [forwardedResult, directResult] = await Promise.all([forwarded, directAnswer])
-  return directResult.known ? directResult : forwardedResult
+  return directResult.known || directResult.code === 'no-route' ? directResult : forwardedResult
 }
 
 /** Reads the quorum in the steps of the header. */

@@ -1,9 +1,10 @@
 // Reads the state of a ZooKeeper ensemble, and decides whether it has a quorum. Without one, the znodes that a server
 // returns may be outdated, and are marked as unknown. kdr uses the command `srvr`, which shows whether a server leads
 // or follows. `ruok` would only prove that a process runs.
+
 import { unique } from '../collections.ts'
 import { parseZooKeeperConnect } from '../model/formats/zookeeper-data.ts'
-import { isKnownTrue, type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../model/known.ts'
+import { isKnownTrue, type Known, known, mapKnown, unknown, unknownBecause, valueOrSafeChoice } from '../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
   countConfiguredVoters,
@@ -166,13 +167,12 @@ const checkZooKeeperQuorum = (
   if (leader !== undefined && withMode('leader', 'standalone', 'follower').length >= majority.value)
     return known(true, by)
 
-  const unanswered = servers.filter((server) => !server.mode.known).map((server) => server.member)
-  return unknown(
-    unanswered.length > 0
-      ? `${unanswered.join(', ')} did not answer`
-      : `there are ${withMode('follower').length} followers and no leader`,
-    by,
-  )
+  const unanswered = servers.flatMap(({ member, mode }) => (mode.known ? [] : [{ member, ...mode }]))
+  if (unanswered.length === 0) return unknown(`there are ${withMode('follower').length} followers and no leader`, by)
+  const reasons = unique(unanswered.map(({ why }) => why)).join('; ')
+  const why = `${unanswered.map(({ member }) => member).join(', ')} did not answer: ${reasons}`
+  const unrouted = unanswered.filter(({ code }) => code === 'no-route')
+  return unrouted.length >= countMajority(servers.length) ? unknownBecause('no-route', why, by) : unknown(why, by)
 }
 
 /**

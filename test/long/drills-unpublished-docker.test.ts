@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { parse, stringify } from 'yaml'
 import { findComposeCommand } from '../../src/adapters/docker/compose.ts'
 import { type DockerLabFile, readDockerLab, writeDockerLab } from '../../src/lab/docker/lab-file.ts'
@@ -44,7 +44,11 @@ describe.skipIf(!canBlockAddresses).each([
     await unpublishZooKeeper(lab)
     const [remote, engine] = [await openRemoteEngine(), openTestEngine()]
     undos.push(remote.close, engine.close, () => writeDockerLab(stateFile, lab))
-    writeDockerLab(stateFile, { ...lab, host: remote.host, zookeeper: [] })
+    writeDockerLab(stateFile, {
+      ...lab,
+      host: remote.host,
+      zookeeper: lab.zookeeper.map((_, at) => `zookeeper-${at + 1}:2181`),
+    })
 
     for (const id of [1, 2, 3]) {
       const { Ports, Networks } = (await engine.docker.getContainer(`${name}-${role}-${id}`).inspect()).NetworkSettings
@@ -54,9 +58,9 @@ describe.skipIf(!canBlockAddresses).each([
       if (id === 1) undos.push(blockAddresses(`${IPAddress}/${IPPrefixLen}`, '1-9091', '9093-32767'))
       await expect(once(connect(port, IPAddress), 'connect')).rejects.toMatchObject({ code: 'ENETUNREACH' })
     }
-    await expect
-      .poll(() => sandbox.json(['diagnose', ...flags]), { timeout: 120_000, interval: 3000 })
-      .toMatchObject({ verdict: 'healthy' })
+    const expectHealthy = async () =>
+      expect(await sandbox.json(['diagnose', ...flags])).toMatchObject({ verdict: 'healthy' })
+    await vi.waitFor(expectHealthy, { timeout: 120_000, interval: 3000 })
   })
 
   it('kdr doctor reaches every voter and reads a disk', async () => {

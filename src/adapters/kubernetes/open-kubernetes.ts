@@ -2,6 +2,7 @@
 // namespace. The "roster" in this file is the list of pods that the cluster should have, including missing ones.
 
 import { KdrError } from '../../errors.ts'
+import type { DiskPodSettings } from '../../model/disks.ts'
 import { isKnownAs } from '../../model/known.ts'
 import type { NodeOperator } from '../../model/node.ts'
 import { type ClusterNode, extendOrdinalRange, type PodSelectors } from '../../model/node.ts'
@@ -35,6 +36,7 @@ import {
   readMetadataLogOnClaims,
   readMountedDisks,
   readUnmountedDisks,
+  tryDiskPod,
   withBrokerClaims,
 } from './disks/disk-pod.ts'
 import { replaceVolumeClaims } from './disks/replace-claims.ts'
@@ -206,6 +208,8 @@ const createKubeReader = (
       const { entry } = await readRosterEntry(client, settings, name, signal)
       return readPodMetadataLog(openPodShell(client, entry, signal), entry, previous, signal)
     },
+    tryDiskPod: async (name, signal) =>
+      tryDiskPod(client, settings, (await readRosterEntry(client, settings, name, signal)).entry, signal),
     events: async (since, signal) => readNamespaceEvents(client, since, await names(signal), signal),
     permissions: async (need, signal) =>
       need === 'operator' && (await takeKubeSnapshot(client, signal).catch(() => null))?.strimzi === undefined
@@ -230,7 +234,7 @@ const createKubeWriter = (
   settings: OpenedKubeSettings,
   inspector: PodInspector,
 ): Omit<PlatformWriter, 'builder'> => {
-  const withDiskPod = openDiskPodRunner(client)
+  const withDiskPod = openDiskPodRunner(client, settings)
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
   const find = async (name: string, signal: AbortSignal): Promise<ExpectedPod> =>
     (await findWithClaims(name, signal)).entry
@@ -358,6 +362,7 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly namespace: string
   /** Label selectors that replace a role's defaults. */
   readonly selectors: PodSelectors
+  readonly diskPod?: DiskPodSettings
   /** The configured connection to Kafka. It is omitted if nothing is configured. */
   readonly connection?: ListenerRequest
   readonly requestTimeout?: Millis

@@ -22,6 +22,7 @@ type KubeListPage<T> = { readonly items: T[]; readonly metadata?: { readonly _co
 
 const LIST_CALLS = {
   pods: ({ core }, params, options) => core.listNamespacedPod(params, options),
+  services: ({ core }, params, options) => core.listNamespacedService(params, options),
   events: ({ core }, params, options) => core.listNamespacedEvent(params, options),
   persistentvolumeclaims: ({ core }, params, options) => core.listNamespacedPersistentVolumeClaim(params, options),
   resourcequotas: ({ core }, params, options) => core.listNamespacedResourceQuota(params, options),
@@ -30,6 +31,8 @@ const LIST_CALLS = {
   nodes: ({ core }, params, options) => core.listNode(params, options),
   'statefulsets.apps': ({ apps }, params, options) => apps.listNamespacedStatefulSet(params, options),
   'deployments.apps': ({ apps }, params, options) => apps.listNamespacedDeployment(params, options),
+  'daemonsets.apps': ({ apps }, params, options) => apps.listNamespacedDaemonSet(params, options),
+  'replicasets.apps': ({ apps }, params, options) => apps.listNamespacedReplicaSet(params, options),
   'jobs.batch': ({ batch }, params, options) => batch.listNamespacedJob(params, options),
   'poddisruptionbudgets.policy': ({ policy }, params, options) =>
     policy.listNamespacedPodDisruptionBudget(params, options),

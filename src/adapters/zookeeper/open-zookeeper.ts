@@ -5,7 +5,7 @@ import type { Duplex } from 'node:stream'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { type Known, known, unknown, unknownAfter } from '../../model/known.ts'
 import type { ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../../ports/services.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames, type TlsSettings } from '../system/tls.ts'
@@ -59,7 +59,7 @@ const sendFourLetterWord = (
     socket.once('end', ended)
     socket.once('close', ended)
     // This listener stays, because destroying a socket that is still connecting may raise a late error.
-    socket.on('error', (error) => settle(unknown(errorMessage(error), by)))
+    socket.on('error', (error) => settle(unknownAfter(error, by)))
     if (signal.aborted) return aborted()
     signal.addEventListener('abort', aborted, { once: true })
     socket.write(word)

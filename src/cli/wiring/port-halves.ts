@@ -38,6 +38,7 @@ export const pickPlatformReader = (
     'listener',
     'permissions',
     'checkAccess',
+    'tryDiskPod',
     'rebuild',
     'disks',
     'declarations',

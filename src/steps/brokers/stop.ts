@@ -39,6 +39,7 @@ import {
 } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { createRejoinWait } from '../polling.ts'
+import { checkQuorumRoute } from '../quorum/no-route.ts'
 import { describeBrokerMove, type FailedBrokerInputs, hasNewIncarnation, isBrokerRegistered } from './failed-broker.ts'
 import { isBrokerSilent, surveyAfterSilence, watchForRelapse } from './relapse.ts'
 
@@ -268,6 +269,8 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
             'no broker answers to show registrations; ' +
             'with KRaft the starting broker itself waits for the old one to expire',
         }
+      const { state: progress, fatalReason } = checkRegistrationGone(now, failedBroker.value().broker)
+      if (progress === 'unknown' && fatalReason !== undefined) return { unknown: fatalReason }
       return { target: { broker: failedBroker.value().broker, session: computeSessionExpiryWait(now) } }
     },
     isRoutine: () => true,
@@ -291,11 +294,19 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
   })
 
 export const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
-  if (!now.brokers.known) return { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }
+  if (!now.brokers.known)
+    return (
+      checkQuorumRoute(now) ?? { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }
+    )
   const registered = findBrokerById(now, broker)?.registered
   if (registered === undefined || isKnownFalse(registered))
     return { state: 'done', detail: `broker ${broker} is not registered` }
   if (!registered.known)
-    return { state: 'unknown', detail: `kdr cannot tell whether broker ${broker} is registered: ${registered.why}` }
+    return (
+      checkQuorumRoute(now) ?? {
+        state: 'unknown',
+        detail: `kdr cannot tell whether broker ${broker} is registered: ${registered.why}`,
+      }
+    )
   return { state: 'under-way', detail: `broker ${broker} is still registered (${registered.by})` }
 }

@@ -101,6 +101,8 @@ interface FileCheckState {
 type FileRepairContext = FileRepairInputs & { readonly state: FileCheckState }
 
 const READ_TIMEOUT_MS = minutes(5)
+/** A disk pod may take 10 min to attach its volume. */
+const MOUNT_AND_READ_TIMEOUT_MS = minutes(15)
 /** How long a node that its platform restarts may take to reach the damage again. */
 const CRASH_TIMEOUT_MS = minutes(2)
 const LOG_TAIL_LINES = 5000
@@ -125,8 +127,12 @@ export const listFailedDirPaths = (now: Survey, member: string): readonly string
 const listPathsToCheck = (now: Survey, { member, round }: FileRepairInputs): readonly string[] =>
   round === 'failed-dirs' ? listFailedDirPaths(now, member()) : listNodeVolumes(now, member()).map(({ path }) => path)
 
-const readFiles = (clock: Clock, read: (signal: AbortSignal) => Promise<readonly LogDirFiles[]>) =>
-  callWithin(clock, READ_TIMEOUT_MS, read).then(
+const readFiles = (
+  clock: Clock,
+  read: (signal: AbortSignal) => Promise<readonly LogDirFiles[]>,
+  timeout = READ_TIMEOUT_MS,
+) =>
+  callWithin(clock, timeout, read).then(
     (dirs): FileCheckState['dirs'] => known(dirs, FILES_SOURCE),
     (error: unknown): FileCheckState['dirs'] => unknown(errorMessage(error), FILES_SOURCE),
   )
@@ -262,7 +268,7 @@ const inspectFiles = (context: FileRepairContext): Step =>
     why: 'The log of the node shows a damaged file, and kdr cannot reach its disks from here.',
     effect: 'probe',
     aspects: ['members'],
-    budget: { expected: seconds(15), deadline: minutes(10) },
+    budget: { expected: seconds(15), deadline: minutes(20) },
     guards: [],
     resolve: async (world) => ({
       target: { member: context.member(), paths: listPathsToCheck(await world.survey(['members']), context) },
@@ -272,7 +278,11 @@ const inspectFiles = (context: FileRepairContext): Step =>
     act: async ({ clock, change }, { member, paths }) => {
       const { inspectDataFiles } = change.platform
       if (inspectDataFiles !== undefined)
-        context.state.dirs = await readFiles(clock, (signal) => inspectDataFiles(member, paths, signal))
+        context.state.dirs = await readFiles(
+          clock,
+          (signal) => inspectDataFiles(member, paths, signal),
+          MOUNT_AND_READ_TIMEOUT_MS,
+        )
       context.state.inspected = true
     },
     expect: (now, { member }) => withNodeStopped(now, member),

@@ -5,10 +5,12 @@
 // and adds one for the new disk.
 import { omitUndefined } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
+import { toUnknownCode } from '../../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../../model/partitions.ts'
-import type { QuorumVoter } from '../../../model/quorum.ts'
+import { countMajority, type QuorumVoter } from '../../../model/quorum.ts'
 import type { QuorumState, TopicPartition } from '../../../ports/kafka.ts'
 import type { Millis } from '../../../units.ts'
+import { socketError } from '../../system/streams.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
 import { requestFromAll } from '../connection/failures.ts'
 import type { BrokerLink } from '../connection/link.ts'
@@ -103,8 +105,8 @@ const KRAFT_PREVIEW = 'preview'
 const KRAFT_PREVIEW_MESSAGE =
   'KRaft before Kafka 3.3 does not list its controllers: kdr can back up this cluster, but not recover it'
 
-export const noQuorumLeaderError = (why: string): KdrError =>
-  new KdrError(`no leader of the controller quorum answered: ${why}`, { code: 'no-quorum-leader' })
+export const noQuorumLeaderError = (why: string, cause?: unknown): KdrError =>
+  new KdrError(`no leader of the controller quorum answered: ${why}`, { code: 'no-quorum-leader', cause })
 
 /**
  * Returns the state of the KRaft quorum. It asks all `controllers` at once, or all brokers if that is null. Any broker
@@ -112,7 +114,7 @@ export const noQuorumLeaderError = (why: string): KdrError =>
  * (KafkaRaftClient.handleDescribeQuorumRequest).
  *
  * Returns null if the brokers do not offer DescribeQuorum, as with ZooKeeper. Throws `no-quorum-leader`,
- * `kraft-preview`, or Kafka's authorization error.
+ * `kraft-preview`, Kafka's authorization error, or EHOSTUNREACH if kdr has no route to most controllers.
  */
 export const readKraftQuorum = async (
   cluster: ClusterClient,
@@ -139,7 +141,10 @@ export const readKraftQuorum = async (
     throw new KdrError(why, { code: denied })
   // No broker has answered, so look for other bootstrap addresses in the background, for the next request.
   if (answers.length === 0 && controllers === null) cluster.startRouteChoice()
-  if (answers.length === 0) throw noQuorumLeaderError(why)
+  const unrouted = failures.filter(({ error }) => toUnknownCode(error) === 'no-route')
+  if (answers.length === 0 && controllers !== null && unrouted.length >= countMajority(controllers.length))
+    throw socketError('EHOSTUNREACH', why)
+  if (answers.length === 0) throw noQuorumLeaderError(why, failures[0]?.error)
 
   // An answer of null comes from a broker without KRaft.
   const quorums = answers.filter((answer) => answer !== null && answer !== KRAFT_PREVIEW)

@@ -1,8 +1,8 @@
 // Reads and changes the disks of a node whose own pod is not running. A volume claim can be reached only through a pod,
 // so kdr creates a temporary "disk pod" that mounts the claims, runs commands in it, and then deletes it.
 
-import type { V1Affinity, V1Pod, V1PodSpec, V1StatefulSet, V1Volume, V1VolumeMount } from '@kubernetes/client-node'
-import { omitUndefined, pick } from '../../../collections.ts'
+import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { omitUndefined } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import type { LogDirEntries, LogDirFiles } from '../../../model/damaged-files/formats.ts'
 import type { ReplicaOnDisk } from '../../../model/disks.ts'
@@ -10,72 +10,42 @@ import { shellQuote } from '../../../model/escaping.ts'
 import type { MetadataLogCopy } from '../../../model/formats/metadata-log.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
 import type { DiskCleanupResult } from '../../../ports/platform.ts'
-import { KDR_CONTAINER_NAME, NO_SIDECAR_METADATA } from '../../../ports/workers.ts'
+import { KDR_CONTAINER_NAME } from '../../../ports/workers.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
-import { type BrokerDisks, REPLICA_COPY_LIFETIME_MS } from '../../log-dir/copy-replicas.ts'
+import type { BrokerDisks } from '../../log-dir/copy-replicas.ts'
 import { moveAsideByShell, readDataFilesByShell } from '../../log-dir/data-files.ts'
 import { deleteLeftoversByShell } from '../../log-dir/disk-usage-by-shell.ts'
 import { createShellInstaller, type FileInstaller } from '../../log-dir/install-files.ts'
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../log-dir/shell.ts'
 import { systemClock } from '../../system/clock.ts'
-import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
+import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import { execInPodRaw } from '../network/exec.ts'
 import { createKubeObject } from '../objects.ts'
 import { getPodStartProgress, podChangedError } from '../pod-writes.ts'
-import {
-  findMainContainer,
-  getPodIncarnation,
-  getPodName,
-  hasPodEnded,
-  podOutcomeUnknownError,
-  pollPod,
-} from '../read/pods.ts'
-import { isStuckOnOldRevision } from '../read/rollouts.ts'
-import {
-  buildClaimName,
-  type ExpectedPod,
-  formatLabelSelector,
-  getContainerEnv,
-  getPodTemplate,
-} from '../read/roster.ts'
-import { takeKubeSnapshot } from '../read/snapshot.ts'
-import { listResources, requestPodDeletion } from '../resources.ts'
+import { getPodIncarnation, getPodName, hasPodEnded, podOutcomeUnknownError, pollPod } from '../read/pods.ts'
+import { buildClaimName, type ExpectedPod, formatLabelSelector, getContainerEnv } from '../read/roster.ts'
+import { listObjectEvents, takeKubeSnapshot } from '../read/snapshot.ts'
+import { findByName, listResources, requestPodDeletion } from '../resources.ts'
 import { replaceLostClaims } from '../strimzi/pod-set-writes.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildNewVolumeAffinity } from './affinity.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
+import { type DiskPodRules, requireUnselectedLabels, submitDiskPod } from './disk-pod-admission.ts'
+import {
+  buildDiskPod,
+  DISK_POD_START_TIMEOUT_MS,
+  type DiskPodRequest,
+  KDR_LABELS,
+  PURPOSE_LABEL,
+} from './disk-pod-spec.ts'
 import { listDataMounts, type PodDataMount, type PodDisk } from './volumes.ts'
 
 const POLL_INTERVAL_MS: Millis = 300
-/** How long a disk pod may take to start. It takes seconds if the image is present and the volume attaches. */
-const START_TIMEOUT_MS: Millis = 60_000
-/**
- * How long a disk pod may take with a new volume, which must be provisioned. The scheduler may retry only after 5 min.
- */
-const NEW_VOLUME_TIMEOUT_MS: Millis = 360_000
+/** How long kdr waits for a pod that shows no sign of ever starting, and for a crashing container to exit. */
+const STUCK_TIMEOUT_MS: Millis = 60_000
 const DELETE_TIMEOUT_MS: Millis = 60_000
-/** After this time the kubelet ends the pod, even if kdr was killed. */
-const MAX_LIFETIME_MS: Millis = 900_000
-const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
-const PURPOSE_LABEL = 'kdr.dev/purpose'
-
-/** The purposes of a disk pod, each with the prefix of the pod's name. */
-const NAME_PREFIXES = {
-  'look-at-disks': 'kdr-look',
-  'place-copy': 'kdr-place',
-  'clear-leftovers': 'kdr-clear',
-  'move-aside': 'kdr-move',
-  'copy-replicas': 'kdr-copy',
-} as const
-
-/** What a disk pod is for, and which claims it mounts where. */
-interface DiskPodRequest {
-  readonly purpose: keyof typeof NAME_PREFIXES
-  readonly mounts: readonly V1VolumeMount[]
-  readonly volumes: readonly V1Volume[]
-}
 
 interface ClaimMount extends PodDataMount {
   readonly claim: string
@@ -109,62 +79,6 @@ const mountForWriting = (purpose: DiskPodRequest['purpose'], claims: readonly Cl
       ...(subPath === '' ? {} : { subPath }),
     })),
     volumes: names.map((claim, index) => ({ name: `v${index}`, persistentVolumeClaim: { claimName: claim } })),
-  }
-}
-
-/**
- * The fields that a disk pod copies from the node's pod. The service account is among them, because it may be what
- * allows the pod to pull the image, or to run as its user (OpenShift).
- */
-const INHERITED_FIELDS = [
-  'tolerations',
-  'nodeSelector',
-  'imagePullSecrets',
-  'securityContext',
-  'serviceAccountName',
-  'schedulerName',
-] as const
-
-/**
- * Builds a disk pod. It has the node's scheduling rules and permissions, but not its labels, so that no StatefulSet or
- * Service adopts it.
- */
-const buildDiskPod = (entry: ExpectedPod, request: DiskPodRequest, affinity: V1Affinity | undefined): V1Pod => {
-  const { name, pod, container } = entry
-  const template: Partial<V1PodSpec> = getPodTemplate(entry)?.spec ?? {}
-  const lifetime = request.purpose === 'copy-replicas' ? REPLICA_COPY_LIFETIME_MS : MAX_LIFETIME_MS
-  const spec: V1PodSpec = {
-    ...pick(template, INHERITED_FIELDS),
-    // The node's crashing pod keeps its volumes attached to its Kubernetes node, so the disk pod must run there too.
-    ...omitUndefined({ nodeName: pod?.spec?.nodeName }),
-    // The first pod that mounts a new claim may decide where the volume is created, so the node's affinity applies too.
-    ...(request.purpose === 'place-copy' ? pick(template, ['affinity']) : {}),
-    ...omitUndefined({ affinity }),
-    restartPolicy: 'Never',
-    activeDeadlineSeconds: lifetime / 1000,
-    terminationGracePeriodSeconds: 1,
-    automountServiceAccountToken: false,
-    containers: [
-      {
-        name: KDR_CONTAINER_NAME,
-        // If the pod is stuck on an old revision, its image may not exist, so the template's image is used.
-        image: (isStuckOnOldRevision(entry) ? findMainContainer(getPodTemplate(entry)?.spec) : container)?.image ?? '',
-        ...(container && pick(container, ['imagePullPolicy', 'securityContext'])),
-        command: ['sh', '-c', `exec sleep ${lifetime / 1000}`],
-        resources: { requests: { cpu: '10m', memory: '32Mi' }, limits: { cpu: '500m', memory: '128Mi' } },
-        volumeMounts: [...request.mounts],
-      },
-    ],
-    volumes: [...request.volumes],
-  }
-
-  return {
-    metadata: {
-      name: `${NAME_PREFIXES[request.purpose]}-${name}`,
-      labels: { ...KDR_LABELS, ...NO_SIDECAR_METADATA.labels, [PURPOSE_LABEL]: request.purpose },
-      annotations: NO_SIDECAR_METADATA.annotations,
-    },
-    spec,
   }
 }
 
@@ -220,26 +134,53 @@ const deleteLeftoverPods = async (
   await Promise.all(names.map(deleteOrSpare))
 }
 
-const createPod = (client: KubeClient, body: V1Pod, signal: AbortSignal): Promise<V1Pod> =>
-  client.call(signal, { verb: 'create', resource: 'pods', name: body.metadata?.name ?? '' }, (options) =>
-    client.core.createNamespacedPod({ namespace: client.namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
-  )
+const BAD_CONTAINER_PATTERN =
+  /^(?:ErrImageNeverPull|InvalidImageName|CreateContainer(?:Config)?Error)\b|^\w*ImagePull.*not found/
+/** The scheduler's words for a volume that no working Kubernetes node can mount. */
+const STRANDED_VOLUME_PATTERN =
+  /volume node affinity conflict|PersistentVolume's node affinity|non-existent persistentvolume|not found/
+/** Its words for a Kubernetes node that is only full or cordoned. */
+const BUSY_NODE_PATTERN = /Insufficient|Too many pods|unschedulable/
+/** The events by which the Cluster Autoscaler and Karpenter announce a new Kubernetes node for a pod. */
+const SCALE_UP_REASONS = ['TriggeredScaleUp', 'Nominated']
+
+/** Tells whether waiting cannot help, so that one lost disk does not hold up the recovery of the other brokers. */
+const isStuck = async (client: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<boolean> => {
+  const { waits } = getPodStartProgress(pod, null)
+  if (pod.spec?.nodeName !== undefined) {
+    const kubeNode = findByName((await takeKubeSnapshot(client, signal)).nodes, pod.spec.nodeName)
+    const isSilent = kubeNode?.status?.conditions?.some(({ type, status }) => type === 'Ready' && status === 'Unknown')
+    return isSilent === true || BAD_CONTAINER_PATTERN.test(waits)
+  }
+  if (!STRANDED_VOLUME_PATTERN.test(waits) || BUSY_NODE_PATTERN.test(waits)) return false
+  const events = await listObjectEvents(client, signal, getPodName(pod))
+  return events.known && !events.value.some(({ reason = '' }) => SCALE_UP_REASONS.includes(reason))
+}
 
 const waitForRunning = async (
   client: KubeClient,
   name: string,
-  timeout: Millis,
+  { purpose }: DiskPodRequest,
   signal: AbortSignal,
 ): Promise<void> => {
-  const runsOrRan = (pod: V1Pod | null) => pod !== null && (pod.status?.phase === 'Running' || hasPodEnded(pod))
-  const last = await pollPod(client, name, runsOrRan, { every: POLL_INTERVAL_MS, timeout, signal })
-  if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, last.waited, last.error)
-  if (last.pod?.status?.phase === 'Running') return
-  const { waits: waitReason } = getPodStartProgress(last.pod, null)
-  throw new KdrError(
-    `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waitReason}`,
-    { code: 'disk-unreachable' },
-  )
+  const isOver = (pod: V1Pod | null) => pod === null || pod.status?.phase === 'Running' || hasPodEnded(pod)
+  // A copy may need a new volume, for which the scheduler may retry only after 5 min.
+  const givesUp = async (pod: V1Pod | null) =>
+    pod === null ||
+    hasPodEnded(pod) ||
+    (purpose !== 'place-copy' && (await isStuck(client, pod, signal).catch(() => false)))
+  for (let waited = 0; ; ) {
+    const last = await pollPod(client, name, isOver, { every: POLL_INTERVAL_MS, timeout: STUCK_TIMEOUT_MS, signal })
+    waited += last.waited
+    if ('pod' in last && last.pod?.status?.phase === 'Running') return
+    if (waited < DISK_POD_START_TIMEOUT_MS && ('error' in last || !(await givesUp(last.pod)))) continue
+    if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, waited, last.error)
+    const why = last.pod?.status?.message ?? getPodStartProgress(last.pod, null).waits
+    throw new KdrError(
+      `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(waited)}: ${why}`,
+      { code: 'disk-unreachable' },
+    )
+  }
 }
 
 /**
@@ -257,7 +198,7 @@ type DiskPodRunner = <T>(
  * Creates the runner for disk pods, several of which may run in parallel. Use only one runner for a cluster, because it
  * deletes all disk pods that it has not created itself.
  */
-export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
+export const openDiskPodRunner = (client: KubeClient, rules: DiskPodRules): DiskPodRunner => {
   const spared = new Set<string>()
   const enqueue = createSerialQueue()
   return async (entry, request, work, signal) => {
@@ -266,19 +207,19 @@ export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
       entry.pod === null && entry.roles.includes('controller')
         ? buildNewVolumeAffinity(entry, await takeKubeSnapshot(client, signal))
         : undefined
-    const body = buildDiskPod(entry, request, affinity)
+    const body = buildDiskPod(entry, request, rules.diskPod ?? {}, affinity)
+    await requireUnselectedLabels(client, body, rules, signal)
     const name = getPodName(body)
 
     // Pods are created one at a time. Otherwise the cleanup of one call could delete the new pod of another.
     await enqueue(async () => {
       await deleteLeftoverPods(client, name, spared, signal)
-      await createPod(client, body, signal)
+      await submitDiskPod(client, entry, body, 'create', signal)
       spared.add(name)
     })
 
     try {
-      const timeout = request.purpose === 'place-copy' ? NEW_VOLUME_TIMEOUT_MS : START_TIMEOUT_MS
-      await waitForRunning(client, name, timeout, signal)
+      await waitForRunning(client, name, request, signal)
       return await work((argv, input) => execInPodRaw(client, name, KDR_CONTAINER_NAME, argv, signal, input))
     } finally {
       await deletePodAndWait(client, name).finally(() => spared.delete(name))
@@ -360,6 +301,18 @@ const mountReadOnly = (entry: ExpectedPod): DiskPodRequest => {
   return { ...request, mounts: request.mounts.map((mount) => ({ ...mount, readOnly: true })) }
 }
 
+/**
+ * Submits the node's disk pod as a server-side dry run, as it would be while the node has no pod. Throws
+ * `disk-unreachable`, and the API server's errors.
+ */
+export const tryDiskPod = async (client: KubeClient, rules: DiskPodRules, entry: ExpectedPod, signal: AbortSignal) => {
+  const body = buildDiskPod(entry, mountReadOnly(entry), rules.diskPod ?? {})
+  delete body.spec?.nodeName
+  await requireUnselectedLabels(client, body, rules, signal)
+  // The API server notices a pod of the same name only after it has admitted this one.
+  await submitDiskPod(client, entry, body, 'dry-run', signal).catch(onCode(null, 'conflict'))
+}
+
 /** Reads the small files of a stopped node's log directories. Throws the same errors as `readUnmountedDisks`. */
 export const readDataFilesOnClaims = (
   withDiskPod: DiskPodRunner,
@@ -408,7 +361,7 @@ export const moveAsideOnClaims = (
   const paths = claims.map(({ path }) => path)
 
   const move = async (run: DiskShell) => {
-    const schedule = { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal }
+    const schedule = { every: POLL_INTERVAL_MS, timeout: STUCK_TIMEOUT_MS, signal }
     // A pod's incarnation identifies the current start of its container, and is null while that does not run.
     const last = await pollPod(client, entry.name, (pod) => getPodIncarnation(pod) === null, schedule)
     if ('error' in last) throw last.error

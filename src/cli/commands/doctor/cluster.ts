@@ -24,7 +24,7 @@ import {
 } from '../../../model/capabilities.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
-import { isKnownTrue, isUnknownBecause, type Known, valueOr } from '../../../model/known.ts'
+import { isKnownTrue, isUnknownBecause, type Known, valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
@@ -233,7 +233,8 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   if (mismatch !== null) return check.fail(mismatch, advise`restart no broker: ${kdr('diagnose')} says what to do`)
   if (doubt !== null) return check.unknown(doubt, kdr('diagnose'))
 
-  const nodes = view.kind === 'zookeeper' ? view.servers : valueOr(view.voters, [])
+  // Without a node as evidence, the finding is unknown.
+  const nodes = view.kind === 'zookeeper' ? view.servers : valueOrSafeChoice(view.voters, [])
   return check.pass(toEvidence(nodes.length, 'node'), 'has quorum', fix)
 }
 

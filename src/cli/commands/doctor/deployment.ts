@@ -7,7 +7,6 @@ import { joinTruncated } from '../../../judgement/findings.ts'
 import { checkApplicationClaims } from '../../../judgement/guards/platform.ts'
 import { joinAdvice, uniqueMessages } from '../../../model/advice.ts'
 import { toEvidence } from '../../../model/evidence.ts'
-import { valueOr } from '../../../model/known.ts'
 import { describeLeftOut, isNamedBy, isSwitchedOffInPattern } from '../../../model/rebuild.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { RebuildReader } from '../../../ports/platform.ts'
@@ -72,11 +71,12 @@ export const checkRebuildPlan = async (
   if (missing !== '')
     return [DEPLOYMENT.fail(`${missing} does not exist`, 'restore it, or change deployment in the configuration')]
 
-  const hasOperator = valueOr(members, []).some(
-    ({ operator, owner }) => operator !== undefined || valueOr(owner, null)?.reconciles === 'restart',
-  )
   // If the platform does not answer, its own check reports that.
-  if (ports.platform.rebuild === null || hasOperator || !members.known) return []
+  if (ports.platform.rebuild === null || !members.known) return []
+  const hasOperator = members.value.some(
+    ({ operator, owner }) => operator !== undefined || (owner.known && owner.value?.reconciles === 'restart'),
+  )
+  if (hasOperator) return []
 
   const needsFiles = platform.kind === 'kubernetes' || (platform.kind === 'docker' && platform.files.length === 0)
   if (needsFiles && files.length === 0 && kind !== 'lab')

@@ -17,6 +17,7 @@ import { checkRebuildPlan } from './deployment.ts'
 import { checkDeploymentData } from './deployment-data.ts'
 import { toRebuildLoginFindings } from './login.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
+import { checkOutageAccess, OUTAGE_CHECK_IDS } from './outage.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
 import { blameUnreachableBrokers } from './unreachable.ts'
@@ -43,6 +44,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
       const survey = await surveyAllAspects(world, signal)
       const clusterFindings = [
         ...(await checkClusterAccess(invocation, world, survey)),
+        ...(await checkOutageAccess(world, survey, signal)),
         ...checkDeploymentData(world.settings.rebuild?.deployment ?? [], survey),
         await checkBackupAcls(world, signal),
         ...(await checkJobPermissions(invocation, world)),
@@ -98,8 +100,9 @@ export const printDoctorReport = (
   terminal.out('')
 
   const subject = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
+  const outageWarnings = findings.filter((each) => OUTAGE_CHECK_IDS.includes(each.id) && isFailedOrUnknown(each))
   const limited = findings
-    .filter(hasOwnCause)
+    .filter((each) => hasOwnCause(each) && !outageWarnings.includes(each))
     .filter(({ required, result }) => !required && isFailedOrUnknown({ result }))
     .map(({ title }) => title)
   if (limited.length > 0)
@@ -114,10 +117,12 @@ export const printDoctorReport = (
       "an empty cluster would refuse kdr's login",
   ])
 
-  const clusterReadyText =
-    lacks.length === 0
-      ? `${subject} has everything it needs.`
-      : `kdr has the access that it needs to ${cluster}. A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
+  const lossText = lacks.length > 0 && `A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
+  const accessText = lossText
+    ? `kdr has the access that it needs to ${cluster}.`
+    : `${subject} has everything it needs.`
+  const outageText = `${subject} may fail while all brokers are down. See: ${outageWarnings.map(({ title }) => title).join(', ')}.`
+  const clusterReadyText = compact([outageWarnings.length > 0 ? outageText : accessText, lossText]).join(' ')
   const readyText = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : clusterReadyText
   const verdict =
     failedRequired.length === 0

@@ -11,7 +11,7 @@ import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
-import { isKnownFalse, type Known, valueOr } from '../../../model/known.ts'
+import { isKnownFalse, type Known, valueOrSafeChoice } from '../../../model/known.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
 import type { AclOperations, AuthorizedOperations } from '../../../ports/kafka-backup.ts'
@@ -237,7 +237,8 @@ const asAdministrator = ({ ports: { platform }, settings }: World) => {
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('kafka-permission', 'Permissions on Kafka', 'required')
-  const surveyedRegistry = valueOr(survey.registry, null)
+  // If the registry is unread, its own required check fails, and the configuration says which ACLs it needs.
+  const surveyedRegistry = valueOrSafeChoice(survey.registry, null)
   const registry = surveyedRegistry ?? world.settings.schemaRegistry
   // A `standalone` registry, such as Apicurio, keeps its schemas in no topic that kdr knows, so it needs no ACLs here.
   const hasRegistry =

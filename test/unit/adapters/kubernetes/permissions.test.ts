@@ -45,8 +45,12 @@ const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly stri
 describe('the RBAC roles in deploy/', () => {
   it('grants exactly the permissions for diagnosing in rbac-read-only.yaml', () =>
     expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))
-  it('grants exactly the permissions for recovery in rbac-recovery.yaml', () =>
-    expect(granted('rbac-recovery.yaml')).toEqual(asked('everything')))
+  it('grants exactly the permissions for recovery in rbac-recovery.yaml, plus optional ones for the disk pod', () => {
+    const optional = ['limitranges', 'services', 'daemonsets.apps', 'replicasets.apps'].map(
+      (each) => `Role: list ${each}`,
+    )
+    expect(granted('rbac-recovery.yaml')).toEqual([...asked('everything'), ...optional].sort())
+  })
   it('grants the rebuild permissions cluster-wide in rbac-strimzi-rebuild.yaml, plus optional ones for Helm and GitOps', () => {
     const optional = [
       ...['configmaps', 'secrets'].map((resource) => `Role: patch ${resource}`),

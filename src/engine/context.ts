@@ -33,6 +33,7 @@ import { type Journal, readJournal } from './journal.ts'
 import { toOutlineField } from './outline.ts'
 import { buildPreview } from './preview.ts'
 import type { RunState } from './run-state.ts'
+import type { FailedReads } from './step/fields.ts'
 import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
 type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 'type'>
@@ -287,6 +288,8 @@ export class RunContext {
   readonly open = new Map<string, unknown>()
   /** The keys of the steps that this process has finished, skipped, or found nothing to do for. */
   readonly passed = new Set<string>()
+  /** Those of them that have `failedReads`. Steps that share their reads have one entry. */
+  readonly passedReaders = new Map<FailedReads, { readonly step: Step; readonly key: string }>()
   /**
    * The keys of the changing steps that a resume neither checks nor repeats, because clients may have written since.
    */

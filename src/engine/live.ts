@@ -19,6 +19,7 @@ import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
 import { askAgain } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
+import { repeatFailedReads } from './failed-reads.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
   buildOperatorHalt,
@@ -101,6 +102,7 @@ export const createLiveInterpreter = (
       const own = getOwnStep(step)
       await (own === undefined ? runStep(context, step, key) : runOwnStep(own, key))
       context.passed.add(key)
+      if (step.failedReads !== undefined) context.passedReaders.set(step.failedReads, { step, key })
       context.undoSteps.delete(step.id)
     },
   }
@@ -218,10 +220,11 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       }
 
       const choice = answer.choice
-      nextAttempt = () =>
-        context.open.has(key) && isWriteStep(step)
-          ? resumeOpenIntent(context, step, key, choice === 'retry')
-          : attemptStep(context, step, key)
+      nextAttempt = async () => {
+        if (context.open.has(key) && isWriteStep(step)) return resumeOpenIntent(context, step, key, choice === 'retry')
+        await readAgain(context)
+        return attemptStep(context, step, key, false)
+      }
     }
   }
 }
@@ -313,8 +316,14 @@ const resumeOpenIntent = async (
   await attemptStep(context, step, key)
 }
 
-/** Takes a step through its stages once, from finding its target to journalling its result. */
-const attemptStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
+const readAgain = (context: RunContext): Promise<boolean> =>
+  repeatFailedReads(context, (step, key) => attemptStep(context, step, key, false))
+
+/**
+ * Takes a step through its stages, from finding its target to journalling its result. With `mayReadAgain`, a guard's
+ * refusal is not final if a disk that was unread can be read by now: the step then begins once more.
+ */
+const attemptStep = async (context: RunContext, step: Step, key: string, mayReadAgain = true): Promise<void> => {
   const startedAt = context.deps.ports.clock.monotonic()
   const target = await resolveStep(context, step, key)
   if (target === undefined) return
@@ -327,7 +336,14 @@ const attemptStep = async (context: RunContext, step: Step, key: string): Promis
     const fresh = await resolveStep(context, step, key)
     return fresh !== undefined && step.keepsTarget === true ? target : fresh
   }
-  const approved = await approveStep(context, step, key, target.value, resolveAgain)
+  let approved: ApprovedAction | undefined
+  try {
+    approved = await approveStep(context, step, key, target.value, resolveAgain)
+  } catch (error) {
+    const isRefusal = error instanceof StepFailure && error.kind === 'refused'
+    if (isRefusal && mayReadAgain && (await readAgain(context))) return attemptStep(context, step, key, false)
+    throw error
+  }
   if (approved === undefined) return
   await performWrite(context, step, key, approved)
 }

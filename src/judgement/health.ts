@@ -4,6 +4,7 @@
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
+import { hasFacts } from '../model/facts.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import {
   formatPartition,
@@ -287,6 +288,7 @@ const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   if (lossProof !== null) return withSource(coordination.by, failCheck(lossProof))
   if (view.kind === 'zookeeper' && view.stalled !== undefined)
     return withSource(coordination.by, failCheck(view.stalled.because))
+  if (!hasFacts(survey, 'brokers')) return withSource(survey.brokers.by, unknownCheck('the brokers'))
   const doubt = findMetadataDoubt(survey) ?? findControllerDoubt(survey)
   if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
 

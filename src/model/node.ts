@@ -597,16 +597,15 @@ export const findCommonSetting = (
 export const parsePodOrdinal = (name: string): number => Number(/-(\d+)$/.exec(name)?.[1] ?? Number.NaN)
 
 /**
- * Returns the range of pods that a StatefulSet must create so that this node is among them. If no broker runs yet, that
- * is only this one: the others may be stale, and must not start before it leads. A quorum starts from its lowest
- * ordinal.
+ * Returns the range of pods that a StatefulSet must create so that this node is among them. If it has no pod yet, that
+ * is only this one: the others may be stale or empty, and must not start before it.
  */
 export const extendOrdinalRange = (
   { first, replicas }: Pick<NodeWorkload, 'first' | 'replicas'>,
-  { name, roles }: Pick<ClusterNode, 'name' | 'roles'>,
+  { name }: Pick<ClusterNode, 'name'>,
 ): Pick<NodeWorkload, 'first' | 'replicas'> => {
   const ordinal = parsePodOrdinal(name)
-  if (replicas === 0 && roles.includes('broker')) return { first: ordinal, replicas: 1 }
+  if (replicas === 0) return { first: ordinal, replicas: 1 }
   const lowestOrdinal = Math.min(first, ordinal)
   return { first: lowestOrdinal, replicas: Math.max(first + replicas, ordinal + 1) - lowestOrdinal }
 }

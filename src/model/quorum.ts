@@ -2,7 +2,7 @@
 // the answer of each server. A `Known` value is either a value with its source, or the reason why kdr could not read
 // it.
 import { type Millis, seconds } from '../units.ts'
-import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOr } from './known.ts'
+import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOrSafeChoice } from './known.ts'
 import { type ClusterNode, findCommonSetting } from './node.ts'
 
 export const countMajority = (votes: number): number => Math.floor(votes / 2) + 1
@@ -83,7 +83,7 @@ export const isVoterActive = (
  * than its own, or whose log differs from its own.
  */
 export const isFollowingLeader = (view: KraftView, id: number): boolean =>
-  [...valueOr(view.voters, []), ...(view.observers ?? [])].some(
+  [...valueOrSafeChoice(view.voters, []), ...(view.observers ?? [])].some(
     (replica) => replica.id === id && isVoterActive(view, replica) === true,
   )
 

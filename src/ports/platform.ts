@@ -70,7 +70,8 @@ export interface PlatformCommands {
   list(): string
   logs(node: string): string
   stop(node: string, grace: Millis): string
-  start(node: string): string
+  /** `startedBefore` names the nodes that a plan starts earlier, in their order. The command leaves them running. */
+  start(node: string, startedBefore?: readonly string[]): string
   restart(node: string, grace: Millis): string
   /** The command that reconnects the node to its network, on platforms where it can lose that (Docker). */
   reconnect(node: string): string

@@ -196,6 +196,7 @@ export interface StartTarget {
  */
 export const buildStartStep = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
   spec: NodeStepSpec<T, never> & {
+    readonly listStartedBefore?: () => readonly string[]
     readonly onStart: (target: T) => void
     readonly acceptLoss: (missing: StartTarget['missing']) => void
   },
@@ -219,7 +220,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
       return {
         ...text,
         changes: [...describeOperatedStart(target.operated), ...changes],
-        commands: [...deletions, commands.start(target.member)],
+        commands: [...deletions, commands.start(target.member, spec.listStartedBefore?.())],
       }
     },
     act: async (world, target, signal) => {

@@ -74,7 +74,7 @@ describe('the last known leader of a partition after a power cut', () => {
     }
     const ports = { ...simulation.ports, platform: unread }
     const refused = await run(simulation, { ports })
-    expect(refused.detail('record-replicas')).toMatch(/NOT READ: broker 1 \(no pod mounts it\)/)
+    expect(refused.detail('record-replicas')).toMatch(/^read no disk.*NOT READ: brokers 1, 2, 3 \(no pod mounts it\)/)
     expect(refused.result.why).toContain('kdr could not read them on its disk')
     const { result } = await run(simulation, { ports, approver: createDrillApprover(true), force: ['UNCLEAN'] })
     expect(result).toMatchObject({ rpoRecords: null, why: expect.stringContaining('orders-0') })

@@ -17,14 +17,15 @@ export interface KubectlNode {
   /** The address by which the container reaches itself. */
   readonly address: string | null
   /**
-   * The scale that brings the pod back, if it is missing because its workload is scaled down. `first` is set if the
-   * StatefulSet must begin at another ordinal.
+   * The scale that brings the pod back, if it is missing because its workload is scaled down. `first` is the ordinal
+   * at which the StatefulSet must begin.
    */
   readonly scale: {
     readonly kind: 'statefulset' | 'deployment'
     readonly name: string
     readonly replicas: number
-    readonly first: number | null
+    readonly first: number
+    readonly currentFirst: number
   } | null
   /** The command that starts the node, if kdr keeps it stopped by pausing a Kubernetes operator such as Strimzi. */
   readonly start?: string
@@ -123,12 +124,17 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
     list: () => format('get pods -o wide'),
     logs: (node) => format(`logs ${node}${containerFlag(kubectl.getLastNodes().get(node))} --tail=200`),
     stop: formatPodDeletion,
-    start: (node) => {
+    start: (node, startedBefore = []) => {
       const { scale, start } = kubectl.getLastNodes().get(node) ?? {}
       if (start !== undefined) return start
       if (!scale) return format(`delete pod ${node}  # its controller creates it again`)
-      const { kind, name, replicas, first } = scale
-      if (first === null) return format(`scale ${kind} ${name} --replicas=${replicas}`)
+      const { kind, name, currentFirst } = scale
+      const earlier = startedBefore.flatMap((other) => kubectl.getLastNodes().get(other)?.scale ?? [])
+      const ranges = [scale, ...earlier.filter((range) => range.name === name)]
+      const first = Math.min(...ranges.map((range) => range.first))
+      const replicas = Math.max(...ranges.map((range) => range.first + range.replicas)) - first
+      if (first === currentFirst && (ranges[1] ?? scale).first === currentFirst)
+        return format(`scale ${kind} ${name} --replicas=${replicas}`)
       return format(
         `patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`,
       )

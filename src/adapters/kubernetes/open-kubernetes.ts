@@ -71,16 +71,17 @@ import { probeHang } from './strimzi/hang-probe.ts'
 import { createStrimziWriter, prepareStrimziStart } from './strimzi/operator-writer.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
-const computeScaleUp = ({ name, roles, statefulSet, deployment }: ExpectedPod): KubectlNode['scale'] => {
+const computeScaleUp = ({ name, statefulSet, deployment }: ExpectedPod): KubectlNode['scale'] => {
   if (statefulSet === null)
-    return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
+    return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: 0, currentFirst: 0 }
   const { first, replicas } = getOrdinalRange(statefulSet)
-  const range = extendOrdinalRange({ first, replicas }, { name, roles })
+  const range = extendOrdinalRange({ first, replicas }, { name })
   return {
     kind: 'statefulset',
     name: statefulSet.metadata?.name ?? '',
     replicas: range.replicas,
-    first: range.first === first ? null : range.first,
+    first: range.first,
+    currentFirst: first,
   }
 }
 

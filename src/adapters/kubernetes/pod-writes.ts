@@ -257,7 +257,7 @@ const tryScale = (scaling: Promise<void>): Promise<boolean> =>
 const scaleToInclude = (
   client: KubeClient,
   statefulSet: V1StatefulSet,
-  node: Pick<ExpectedPod, 'name' | 'roles'>,
+  node: Pick<ExpectedPod, 'name'>,
   signal: AbortSignal,
 ): Promise<boolean> => {
   const before = getOrdinalRange(statefulSet)
@@ -367,7 +367,7 @@ export const startNodePod = async (
     } else if (
       statefulSet === null ||
       absent?.reason !== 'ScaledDown' ||
-      (await scaleToInclude(client, statefulSet, { name: ref.name, roles }, signal))
+      (await scaleToInclude(client, statefulSet, ref, signal))
     )
       return waitForPodStart(client, ref.name, null, signal)
   }

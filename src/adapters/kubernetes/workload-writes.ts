@@ -156,7 +156,7 @@ const noStartOrdinalsError = (name: string): KdrError =>
     {
       code: 'no-start-ordinals',
       exit: 'refused',
-      hint: 'scale it up by hand, as soon as all brokers that it will create may start',
+      hint: 'scale it up by hand, as soon as all nodes that it will create may start',
     },
   )
 

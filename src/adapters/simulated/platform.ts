@@ -290,12 +290,7 @@ const startNode = ({ cluster, record }: SimPortContext, ref: NodeRef): void => {
   node.exits = 0
   const set = cluster.findStatefulSet(node)
   if (set === null) startSimNode(cluster, node)
-  else
-    updateStatefulSet(
-      cluster,
-      set,
-      pick(extendOrdinalRange(set, { name: node.name, roles: [node.role] }), ['first', 'replicas']),
-    )
+  else updateStatefulSet(cluster, set, pick(extendOrdinalRange(set, node), ['first', 'replicas']))
 }
 
 const inspectDisk = ({ cluster, life, record }: SimPortContext, ref: NodeRef, replicas: boolean): void => {

@@ -22,6 +22,13 @@ import type { Millis } from '../../units.ts'
 import type { Effect } from './effects.ts'
 import type { Guard, PossibleLosses, StepPreview, StepProgress, StepResolution } from './results.ts'
 
+/** The reads that a step could not make, although the run has gone on. See engine/failed-reads.ts. */
+export interface FailedReads {
+  readonly count: () => number
+  /** Reads again. For a probe, this only announces that the engine is about to repeat the step itself. */
+  readonly retry: (world: ReadWorld) => Promise<void>
+}
+
 /** What every step has. */
 export interface StepBasics<T> {
   /** Stable and never reused: the journal and a resume identify the step by it. */
@@ -38,6 +45,8 @@ export interface StepBasics<T> {
     /** Replaces the deadline in the wait for `done`, if the action may take days but its result must show soon. */
     readonly settleTimeout?: Millis
   }
+  /** Set if the step reads something that no survey reads again, such as a disk. */
+  readonly failedReads?: FailedReads
   /** Tells whether a step that reads has found nothing that the operator must know. Only `-v` then shows it. */
   readonly isRoutine?: (target: T) => boolean
   /**

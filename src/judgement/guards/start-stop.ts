@@ -12,8 +12,8 @@ import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import type { SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
-import { type ClusterNode, findCommonSetting, listNodesStartedWith, parsePodOrdinal } from '../../model/node.ts'
+import { isKnownAs, isKnownTrue } from '../../model/known.ts'
+import { type ClusterNode, findCommonSetting, listNodesStartedWith } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncatedNames, listNames } from '../findings.ts'
@@ -27,7 +27,7 @@ import {
 } from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
 import { judgeBrokerVote, judgeVoterStop, listVotersBlockingStop } from '../quorum/voters.ts'
-import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { getKraftView, getZooKeeperView, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, prefixRefusals, type Refusals } from './define.ts'
 import {
   checkCombinedNodeMinIsr,
@@ -270,18 +270,14 @@ export interface QuorumGuardTarget {
 }
 
 /**
- * Lists the pods that start together with this one. A scaled-down StatefulSet starts a pod only with all lower
- * ordinals, and the end of a Kubernetes operator's pause starts all nodes.
+ * Lists the pods that start together with this one. A scaled-down StatefulSet starts every pod between this one and
+ * those that it has, and the end of a Kubernetes operator's pause starts all nodes.
  */
 export const listCoStartedPods = (now: Survey, name: string): readonly string[] => {
   const own = findNodeByName(now, name)
-  if (own?.operator !== undefined) return listNames(listNodesStartedWith(own, valueOr(now.members, [])))
-  if (!own?.workload.known || own.workload.value === null || !isWaitingFor(own, 'ScaledDown')) return []
-  const statefulSet = own.workload.value.name
-  return valueOr(now.members, [])
-    .filter(({ workload }) => workload.known && workload.value?.name === statefulSet)
-    .filter((other) => parsePodOrdinal(other.name) < parsePodOrdinal(name) && isKnownAs(other.state, 'stopped'))
-    .map((other) => other.name)
+  // The guards refuse the start of a node that kdr cannot see.
+  if (own === undefined || !now.members.known) return []
+  return listNames(listNodesStartedWith(own, now.members.value))
 }
 
 const adviseOnLostDisks = () => ({
@@ -313,7 +309,7 @@ const refuseEmptyMajority = (
   const because = `${blank} would run without data and are a majority of ${nodes.length} nodes: ${risk}`
   const instead =
     startingCount > 1
-      ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
+      ? 'these pods can only start together: make their disks readable for kdr, or give their volume claims their volumes back'
       : advise`attach and mount the disks of ${blank}; if they are lost, ${adviseOnLostDisks()[kind]}`
   return buildRefusal(BLANK_DISK_GUARD, because, listNames(nodes), instead)
 }

@@ -14,9 +14,10 @@
 // state.
 import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, type Known, known } from '../../model/known.ts'
+import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
+import { isKnownAs, isKnownFalse, type Known, known, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
@@ -36,8 +37,8 @@ export interface DiskListing {
   readonly hasLostWrites: boolean
 }
 
-const isShortened = ({ missing, highWatermark, end }: ReplicaOnDisk): boolean =>
-  missing !== true && (highWatermark ?? 0) > end
+const isShortened = ({ missing, highWatermark, end, unread }: ReplicaOnDisk): boolean =>
+  missing !== true && unread === undefined && (highWatermark ?? 0) > end
 
 /**
  * Returns when the last record reached the disk. That is the time of the file, or else the record's timestamp, which is
@@ -55,7 +56,7 @@ export const buildDiskListing = (replicasOnDisks: readonly ReplicaOnDisk[]): Dis
   for (const replica of replicasOnDisks) {
     // After a move between two log directories, the checkpoint of the first one may still name the partition.
     if (replica.missing !== true || !replicas.has(formatPartition(replica)))
-      replicas.set(formatPartition(replica), replica)
+      replicas.set(formatPartition(replica), replica.unread === undefined ? replica : { ...replica, written: null })
     const appendedAt = getAppendTime(replica)
     if (appendedAt !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, appendedAt)
   }
@@ -282,7 +283,7 @@ export interface ReplicaComparison extends PartitionIdentity {
   /** All replicas crashed: Kafka waits for the last leader, even if another eligible broker is back. */
   readonly crashed: boolean
   readonly copies: readonly ReplicaCopy[]
-  /** Brokers whose disks could not be read and may have records. */
+  /** Brokers that may have records, but whose disk, or whose log of this partition, could not be read. */
   readonly unread: readonly number[]
   /** The copies that have every record of any disk, except those that were provably never acknowledged. */
   readonly whole: readonly ReplicaCopy[]
@@ -318,7 +319,9 @@ export const buildRunningIsrLookup = (
   now: Survey,
   except: readonly number[],
 ): ((row: PartitionRow) => readonly number[]) => {
-  const running = new Set(listSurveyedBrokerIds(now).filter((id) => !except.includes(id) && !isOutOfService(now, id)))
+  // If the brokers are unknown, none counts as running, so every partition is compared by its disks.
+  const ids = valueOrSafeChoice(now.brokers, []).map(({ id }) => id)
+  const running = new Set(ids.filter((id) => !except.includes(id) && !isOutOfService(now, id)))
   return ({ leader, isr }) => (leader < 0 ? [] : isr.filter((id) => running.has(id)))
 }
 
@@ -359,7 +362,7 @@ const compareCopies = (
   const failures = copyFailures?.get(formatPartition(subject)) ?? []
   const copies = replicas.flatMap((broker) => {
     const listing = disks.get(broker)
-    if (listing?.known !== true) return []
+    if (listing?.known !== true || listing.value.replicas.get(formatPartition(subject))?.unread !== undefined) return []
     // An older disk has lost writes too, although it agrees with its own checkpoints.
     const hasLostWrites = listing.value.hasLostWrites || olderDisks.includes(broker)
     return [getReplicaCopy(broker, { ...listing.value, hasLostWrites }, subject, kraft)]
@@ -433,7 +436,7 @@ const compareCopies = (
     eligible,
     crashed: subject.lastLeader !== null,
     copies,
-    unread: replicas.filter((broker) => disks.get(broker)?.known !== true && !isLost(broker)),
+    unread: replicas.filter((broker) => !copies.some((copy) => copy.broker === broker) && !isLost(broker)),
     copyFailures: failures,
     // If an attempt to copy has found different records at one offset, no copy has every record.
     whole: failures.some(({ diverged }) => diverged) ? [] : copies.filter((copy) => listAhead(copy).length === 0),
@@ -456,7 +459,10 @@ export const compareReplicas = (now: Survey, facts: ReplicaFacts, row: Partition
   })
 }
 
-/** Compares all partitions that the disks have. Without a quorum, the disks alone say which partitions exist. */
+/**
+ * Compares all partitions that the read disks have. Without a quorum, the disks alone say which partitions exist, so
+ * the result may lack some, or be empty, as long as a disk is unread.
+ */
 const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly ReplicaComparison[] => {
   const partitionsByName = new Map<string, { topic: string; partition: number; replicas: number[] }>()
   for (const [broker, listing] of facts.disks)
@@ -466,7 +472,11 @@ const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly Repl
       partitionsByName.set(name, entry)
     }
 
-  const unread = [...facts.disks].flatMap(([broker, listing]) => (listing.known ? [] : [broker]))
+  const brokers = unique([
+    ...facts.disks.keys(),
+    ...(hasFacts(now, 'brokers') ? listAllBrokerIds(now) : (facts.starting ?? [])),
+  ])
+  const unread = brokers.filter((broker) => facts.disks.get(broker)?.known !== true)
   const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false }
   const inferTopicId = buildTopicIdInference(facts.disks)
   // A disk that could not be read may have any partition, so its broker counts as a replica of each.

@@ -1,9 +1,4 @@
-// Orders the start of ZooKeeper servers whose IP addresses can change, as those of containers do.
-//
-// Two servers that start together may swap their addresses, while a third that kept running still has the old ones
-// cached. If the first is elected and the second then outvotes it, the third votes for one server but connects to the
-// other. After that, the second never joins. kdr avoids this by starting the server that would win the election first.
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -15,9 +10,10 @@ const JOIN_TIMEOUT_MS = minutes(2)
 
 const maySwapAddress = (node: ClusterNode): boolean => node.maySwapAddress === true && node.roles.includes('zookeeper')
 
-/** Returns how long the server has run, or null if it does not run or always keeps its address. */
+/** Returns how long the server has run, or null if that is unknown, it does not run, or it keeps its address. */
 const getUptime = ({ takenAt }: Survey, node: ClusterNode): number | null => {
-  const startedAt = valueOr(node.startedAt, null)
+  if (!node.startedAt.known) return null
+  const { value: startedAt } = node.startedAt
   return maySwapAddress(node) && isKnownAs(node.state, 'running') && startedAt !== null ? takenAt - startedAt : null
 }
 
@@ -26,7 +22,7 @@ const getUptime = ({ takenAt }: Survey, node: ClusterNode): number | null => {
  * highest id wins the election. It is 0 if the server keeps its address, so that the order does not matter.
  */
 export const getStartPriority = (node: ClusterNode | undefined): number =>
-  node !== undefined && maySwapAddress(node) ? valueOr(node.id, 0) : 0
+  node !== undefined && maySwapAddress(node) ? valueOrSafeChoice(node.id, 0) : 0
 
 /**
  * Whether this server has just started, so that the next one should wait until it answers. The uptime may be negative

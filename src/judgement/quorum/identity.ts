@@ -7,15 +7,9 @@ import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
-import { isKnownAs, isKnownTrue, valueOr } from '../../model/known.ts'
-import {
-  type ClusterNode,
-  filterNodesByRole,
-  getFullLine,
-  isNodeDown,
-  isScaleDownLeftover,
-  parsePodOrdinal,
-} from '../../model/node.ts'
+import { hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { isKnownAs, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
+import { type ClusterNode, getFullLine, isNodeDown, isScaleDownLeftover, parsePodOrdinal } from '../../model/node.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import {
   countConfiguredVoters,
@@ -30,8 +24,8 @@ import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
 
 /** Brokers that are registered and answer. */
-export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
-  valueOr(brokers, [])
+export const listServingBrokers = ({ brokers }: SurveyWith<'brokers'>): readonly number[] =>
+  brokers.value
     .filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
     .map(({ id }) => id)
 
@@ -39,7 +33,7 @@ export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
  * Lists the serving brokers that kdr has not seen fetch the metadata log from its leader. The list is empty with
  * ZooKeeper, where a registration is proof enough.
  */
-const listDetachedBrokers = (now: Survey): readonly number[] => {
+const listDetachedBrokers = (now: SurveyWith<'brokers'>): readonly number[] => {
   const view = getKraftView(now)
   return view === null ? [] : listServingBrokers(now).filter((id) => !isFollowingLeader(view, id))
 }
@@ -69,12 +63,10 @@ const hasNoTopic = ({ partitions }: Survey): boolean =>
  * Returns a sign that a cluster without topics once had some, or null. A stopped broker may have a topic that was
  * deleted since, so it counts only while no broker serves.
  */
-const findLostTopicsSign = (now: Survey): string | null => {
+const findLostTopicsSign = (now: SurveyWith<'members' | 'brokers'>): string | null => {
   if (!hasNoTopic(now)) return null
   const isServed = listServingBrokers(now).length > 0
-  const brokers = filterNodesByRole(now.members, 'broker').filter(
-    ({ state }) => !isServed || isKnownAs(state, 'running'),
-  )
+  const brokers = listNodesWithRole(now, 'broker').filter(({ state }) => !isServed || isKnownAs(state, 'running'))
   const [trace] = brokers.flatMap((node) => findTopicTrace(node) ?? [])
   return trace === undefined ? null : `there is no topic, but ${trace}`
 }
@@ -87,11 +79,11 @@ const findLostTopicsSign = (now: Survey): string | null => {
  * that a broker has renamed to `-stray`, or a stopped broker that exited because its metadata log is longer than the
  * leader's.
  */
-const findLostTopicsProof = (now: Survey): string | null => {
+const findLostTopicsProof = (now: SurveyWith<'members' | 'brokers'>): string | null => {
   const trace = findLostTopicsSign(now)
   // The text of `trace` ends with the folder's name, so `isStrayFolder` can test it.
   if (listServingBrokers(now).length === 0 || isStrayFolder(trace ?? '')) return trace
-  const [exit] = compact(filterNodesByRole(now.members, 'broker').filter(isNodeDown).map(describeTruncationExit))
+  const [exit] = compact(listNodesWithRole(now, 'broker').filter(isNodeDown).map(describeTruncationExit))
   return exit !== undefined && hasNoTopic(now) ? `there is no topic, but ${exit}` : null
 }
 
@@ -100,11 +92,11 @@ const findLostTopicsProof = (now: Survey): string | null => {
  * Controllers on new disks are formatted with the old cluster id and elect a leader, so neither the id nor a majority
  * proves it. The brokers then have the last copies of the metadata, and a broker that starts gives its copy up.
  */
-export const findMetadataDoubt = (now: Survey): string | null => {
+export const findMetadataDoubt = (now: SurveyWith<'brokers'>): string | null => {
   const detached = listDetachedBrokers(now)
   if (detached.length > 0)
     return `whether the controllers know ${nameBrokers(detached)}: it serves, but does not fetch from their leader`
-  const trace = findLostTopicsSign(now) ?? findOrphanedFolders(now)
+  const trace = (hasFacts(now, 'members') ? findLostTopicsSign(now) : null) ?? findOrphanedFolders(now)
   return trace === null ? null : `whether the quorum has lost the metadata of this cluster: ${trace}`
 }
 
@@ -113,7 +105,7 @@ export const findMetadataLossProof = (now: Survey): string | null => {
   if (!now.coordination.known || !isKnownTrue(now.coordination.value.quorum)) return null
   // `forgot` is a text with the proof of the loss, if kdr has already found one while it read the quorum.
   const { kind, forgot } = now.coordination.value
-  const proof = forgot ?? findLostTopicsProof(now)
+  const proof = forgot ?? (hasFacts(now, 'members', 'brokers') ? findLostTopicsProof(now) : null)
   if (proof === null) return null
   return `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
 }
@@ -185,15 +177,18 @@ const listDiskClusterIds = ({ members: nodes }: Survey): readonly { readonly nam
  * Returns the cluster id on the brokers' readable disks, or else the one that they report. Null if the disks differ.
  */
 export const findBrokersClusterId = (now: Survey): string | null => {
-  const brokers = new Set(filterNodesByRole(now.members, 'broker').map(({ name }) => name))
+  const reported = now.clusterId.known ? now.clusterId.value : null
+  if (!hasFacts(now, 'members')) return reported
+  const brokers = new Set(listNodesWithRole(now, 'broker').map(({ name }) => name))
   const [id, secondId] = new Set(listDiskClusterIds(now).flatMap((disk) => (brokers.has(disk.name) ? [disk.id] : [])))
-  return secondId === undefined ? (id ?? valueOr(now.clusterId, null)) : null
+  return secondId === undefined ? (id ?? reported) : null
 }
 
 /** Returns a text if the controllers with the brokers' cluster id are no majority any more, and null otherwise. */
 const findReformattedControllers = (now: Survey): string | null => {
+  if (!hasFacts(now, 'members')) return null
   const brokersClusterId = findBrokersClusterId(now)
-  const controllers = filterNodesByRole(now.members, 'controller')
+  const controllers = listNodesWithRole(now, 'controller')
   const foreignDisks = listDiskClusterIds(now).filter(({ id }) => brokersClusterId !== null && id !== brokersClusterId)
   const reformatted = controllers
     .filter(({ name }) => foreignDisks.some((disk) => disk.name === name))
@@ -227,7 +222,7 @@ const describeForeignEnsemble = (now: Survey, clusterId: string): string | null 
 }
 
 const findClusterIdMismatch = (now: Survey, expected: string | null): string | null => {
-  const clusterId = expected ?? listDiskClusterIds(now)[0]?.id ?? valueOr(now.clusterId, null)
+  const clusterId = expected ?? listDiskClusterIds(now)[0]?.id ?? findBrokersClusterId(now)
   if (clusterId === null) return null
   const problem = describeForeignEnsemble(now, clusterId) ?? findForeignDisk(now, clusterId)
   if (problem !== null) return problem
@@ -274,7 +269,9 @@ const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): 
   return typeof reported.value === 'number' ? reported.value : reported.value.length
 }
 
-export const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
+/** Returns null if the node has no workload, or kdr could not read it. */
+export const getWorkloadName = ({ workload }: ClusterNode): string | null =>
+  valueOrSafeChoice(workload, null)?.name ?? null
 
 /**
  * Lists which of the scaled-down nodes in `leftovers` have no vote, given that `missingVotes` of them do have one.

@@ -13,12 +13,13 @@ import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, kdrNext } from '../../model/advice.ts'
 import { isStrayFolder, METADATA_LOG_DIR, parseFolderTopic, type ReplicaOnDisk } from '../../model/disks.ts'
+import { listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import type { MetadataLogContent, MetadataLogCopy } from '../../model/formats/metadata-log.ts'
-import { isKnownAs, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import { isKnownAs, isKnownTrue, type Known, valueOrSafeChoice } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, isProbeTopic } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
+import { describeUnreadReplicas } from '../loss/unread-replicas.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId } from './identity.ts'
 
 /** What kdr has read on one controller or broker. */
@@ -53,16 +54,17 @@ export const listReadCopies = (allNodes: readonly NodeMetadata[]): readonly Node
 const isClientReplica = ({ topic, missing }: ReplicaOnDisk): boolean =>
   missing !== true && `${topic}-0` !== METADATA_LOG_DIR && !isProbeTopic(topic)
 
+/** Lists the replicas that kdr has seen. An unread disk blocks the rebuild, or is named among its risks. */
 const listReplicas = (allNodes: readonly NodeMetadata[]) =>
   allNodes.flatMap(({ node, replicas }) =>
-    valueOr(replicas, [])
+    valueOrSafeChoice(replicas, [])
       .filter(isClientReplica)
       .map((replica) => ({ node, replica })),
   )
 
 /** Lists the names of the partition folders that kdr has seen on the brokers' disks. */
-export const listBrokerFolders = ({ members }: Survey): readonly string[] =>
-  filterNodesByRole(members, 'broker').flatMap(({ volumes }) =>
+export const listBrokerFolders = (now: SurveyWith<'members'>): readonly string[] =>
+  listNodesWithRole(now, 'broker').flatMap(({ volumes }) =>
     volumes.flatMap(({ partitionFolders = [] }) => partitionFolders),
   )
 
@@ -70,7 +72,10 @@ export const listBrokerFolders = ({ members }: Survey): readonly string[] =>
  * Whether a controller's disk looks used, but is only formatted or has the log of an empty quorum. Such a copy knows
  * none of the topics on the brokers' disks.
  */
-export const hasForgottenCluster = (now: Survey, { identity, damage, topics, end }: MetadataLogCopy): boolean => {
+export const hasForgottenCluster = (
+  now: SurveyWith<'members'>,
+  { identity, damage, topics, end }: MetadataLogCopy,
+): boolean => {
   if (identity === null || damage !== null) return false
   const onDisks = new Set(listBrokerFolders(now).map(parseFolderTopic))
   return end === 0 || (onDisks.size > 0 && ![...topics.values()].some((name) => onDisks.has(name)))
@@ -89,7 +94,7 @@ export const isInstalledCopy = ({ epoch, electionEpoch, isSealed }: MetadataLogC
  * compares logs only by epoch and offset, so it could keep them and append this cluster's records. `hasBrokers` means
  * that a broker has registered in that log.
  */
-export const hasSecondHistory = (now: Survey, controllers: readonly NodeCopy[]): boolean => {
+export const hasSecondHistory = (now: SurveyWith<'members'>, controllers: readonly NodeCopy[]): boolean => {
   const isHalfRebuilt = controllers.some(({ copy }) => isInstalledCopy(copy))
   return controllers.some(
     ({ copy }) => copy.end > 0 && hasForgottenCluster(now, copy) && (isHalfRebuilt || !copy.hasBrokers),
@@ -201,18 +206,31 @@ export const rankMetadataCopies = (
 }
 
 /** Whether a broker may still serve. Such a broker has applied its copy, so the rebuilt log must not be shorter. */
-const mayServe = (now: Survey, { name, state }: ClusterNode): boolean =>
+const mayServe = (now: SurveyWith<'members'>, { name, state }: ClusterNode): boolean =>
   state.known
     ? state.value === 'running' || state.value === 'paused'
-    : valueOr(now.brokers, []).some(({ member, reachable }) => isKnownAs(member, name) && isKnownTrue(reachable))
+    : !now.brokers.known ||
+      now.brokers.value.some(({ member, reachable }) => isKnownAs(member, name) && isKnownTrue(reachable))
 
-const findUnreadNode = (now: Survey, allNodes: readonly NodeMetadata[]): StepResolution<never> | null => {
+const findUnreadNode = (
+  now: SurveyWith<'members'>,
+  allNodes: readonly NodeMetadata[],
+): StepResolution<never> | null => {
   for (const { node, copy, replicas } of allNodes) {
     const [why] = [copy, replicas].flatMap((each) => (each.known ? [] : [each.why]))
     if (why !== undefined && (isController(node) || mayServe(now, node)))
       return {
         blocked: `the disk of ${node.name} may have the newest metadata, and kdr cannot read it: ${why}`,
         hint: adviseDoctor(),
+      }
+
+    // A combined node starts with the quorum, and may lead before any guard can check its replicas.
+    const unread =
+      isController(node) && replicas.known ? describeUnreadReplicas(replicas.value.filter(isClientReplica)) : null
+    if (unread !== null)
+      return {
+        blocked: `${node.name} may lead as soon as the quorum is back, and kdr cannot read its replica of ${unread}`,
+        hint: 'make that folder readable, or move it out of the log directory; then run this again',
       }
   }
   return null
@@ -225,7 +243,10 @@ const STRAY_ADVICE =
   'stop the brokers, and rename each folder NAME-0.ID-stray to NAME-0 in place of an empty one; then run this again'
 
 /** Returns the best copy, or why there is none that kdr may use. */
-export const chooseMetadataCopy = (now: Survey, allNodes: readonly NodeMetadata[]): StepResolution<ChosenCopy> => {
+export const chooseMetadataCopy = (
+  now: SurveyWith<'members'>,
+  allNodes: readonly NodeMetadata[],
+): StepResolution<ChosenCopy> => {
   const unread = findUnreadNode(now, allNodes)
   if (unread !== null) return unread
   const copies = listReadCopies(allNodes)
@@ -266,7 +287,7 @@ export const chooseMetadataCopy = (now: Survey, allNodes: readonly NodeMetadata[
  * records.
  */
 export const checkCopyAgainstDisks = (
-  now: Survey,
+  now: SurveyWith<'members'>,
   allNodes: readonly NodeMetadata[],
   { node: source, copy }: NodeCopy,
   { partitions }: MetadataLogContent,
@@ -285,7 +306,9 @@ export const checkCopyAgainstDisks = (
     )
 
   const olderText = `the best copy, of ${source.name}, is older than the brokers' disks`
-  const unknownToCopy = replicas.filter(({ replica, row }) => row === undefined && replica.end > 0)
+  const unknownToCopy = replicas.filter(
+    ({ replica, row }) => row === undefined && (replica.end > 0 || replica.unread !== undefined),
+  )
   if (unknownToCopy.length > 0)
     return {
       blocked: `${olderText}: it does not know ${describe(unknownToCopy)}`,

@@ -4,10 +4,8 @@
 
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { NO_ZOOKEEPER_SNAPSHOT } from '../../model/damaged-files/table.ts'
-import { valueOr } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { countMajority } from '../../model/quorum.ts'
-import type { Survey } from '../../model/survey.ts'
 import { joinTruncated, listNames } from '../findings.ts'
 import { findLoggedDamage } from '../survey-views.ts'
 
@@ -15,10 +13,12 @@ import { findLoggedDamage } from '../survey-views.ts'
  * Returns the cause and its repair if servers have logged that they lack a snapshot. Returns null if none has, or if
  * the other servers are a majority, whose leader sends all data again.
  */
-export const findMissingSnapshots = (now: Survey): { readonly because: string; readonly advice: Message } | null => {
-  const servers = filterNodesByRole(now.members, 'zookeeper')
+export const findMissingSnapshots = (
+  now: SurveyWith<'members'>,
+): { readonly because: string; readonly advice: Message } | null => {
+  const servers = listNodesWithRole(now, 'zookeeper')
   const lacking = servers.filter(
-    ({ signals }) => findLoggedDamage(now, valueOr(signals, []))?.damage.id === NO_ZOOKEEPER_SNAPSHOT,
+    ({ signals }) => signals.known && findLoggedDamage(now, signals.value)?.damage.id === NO_ZOOKEEPER_SNAPSHOT,
   )
   if (lacking.length === 0 || servers.length - lacking.length >= countMajority(servers.length)) return null
 

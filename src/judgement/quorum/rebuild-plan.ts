@@ -21,7 +21,7 @@ import type {
   MetadataVoter,
   RecordedPartition,
 } from '../../model/formats/metadata-log.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { countMajority } from '../../model/quorum.ts'
@@ -82,9 +82,11 @@ const listConfiguredVoters = (allNodes: readonly NodeMetadata[]): readonly Metad
   }))
 }
 
+const getNodeId = ({ id }: ClusterNode): number | null => (id.known ? id.value : null)
+
 /** Returns the node's id, or null. A pod without a disk shows no id, but the list of voters names its host. */
 const findNodeId = ({ node, copy }: NodeCopy, voters: readonly MetadataVoter[]): number | null =>
-  valueOr(node.id, null) ??
+  getNodeId(node) ??
   copy.identity?.nodeId ??
   voters.find(({ hosts }) => hosts.some((host) => host.split('.')[0] === node.name))?.id ??
   null
@@ -209,7 +211,8 @@ const judgeIsr = (row: RecordedPartition, disks: ReadonlyMap<number, BrokerDisk>
   // A missing folder gets the end -1, so that it differs from an empty log.
   const getEnd = (id: number): number => (findReplica(id)?.missing === true ? -1 : (findReplica(id)?.end ?? -1))
   const committed = Math.max(0, ...row.replicas.map((id) => findReplica(id)?.highWatermark ?? 0))
-  const isLacking = (id: number): boolean => disks.get(id)?.isStill === true && getEnd(id) < committed
+  const isRead = (id: number): boolean => disks.has(id) && findReplica(id)?.unread === undefined
+  const isLacking = (id: number): boolean => isRead(id) && disks.get(id)?.isStill === true && getEnd(id) < committed
   const electable = unique([...row.isr, ...(row.elr ?? []), ...(row.lastKnownElr ?? [])])
   const lacking = electable.filter(isLacking)
   if (lacking.length === 0) return 'fits'
@@ -221,7 +224,7 @@ const judgeIsr = (row: RecordedPartition, disks: ReadonlyMap<number, BrokerDisk>
   if (isr !== undefined) return { isr }
   // No combined node is affected, so the ISR can stay. The safety checks before each broker's start handle it later.
   if (!lacking.some((id) => disks.get(id)?.node.roles.includes('controller'))) return 'fits'
-  if (row.replicas.some((id) => !disks.has(id))) return 'outside'
+  if (!row.replicas.every(isRead)) return 'outside'
 
   const longestEnd = Math.max(...row.replicas.map(getEnd))
   if (longestEnd < 0) return 'lost'
@@ -237,7 +240,7 @@ const indexDisks = (
 ): ReadonlyMap<number, BrokerDisk> =>
   new Map(
     allNodes.flatMap(({ node, copy, replicas }) => {
-      const id = copy.known ? findNodeId({ node, copy: copy.value }, voters) : valueOr(node.id, null)
+      const id = copy.known ? findNodeId({ node, copy: copy.value }, voters) : getNodeId(node)
       if (id === null || !replicas.known || !node.roles.includes('broker')) return []
       const isStill = isKnownAs(node.state, 'stopped') || targets.some((target) => target.node === node)
       return [[id, { node, isStill, replicas: new Map(replicas.value.map((one) => [formatPartition(one), one])) }]]

@@ -1,5 +1,4 @@
-// Finds a node of the quorum that a person has to repair, because its platform cannot keep it running.
-import { valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ManualRepair } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { findManualRepair } from '../brokers/status.ts'
@@ -10,7 +9,8 @@ import { getQuorumStatus } from './status.ts'
  * failed node can simply be started, because kdr does that first.
  */
 export const findQuorumRepair = (now: Survey): ManualRepair | null => {
-  const failed = (valueOr(getQuorumStatus(now), null)?.members ?? []).filter(({ serves }) => serves !== true)
+  // The guards of a start refuse while the quorum is unknown.
+  const failed = (valueOrSafeChoice(getQuorumStatus(now), null)?.members ?? []).filter(({ serves }) => serves !== true)
   const repairs = failed.map(({ name }) => findManualRepair(findNodeByName(now, name)))
   // Only stopped or paused nodes can be started. A running node may just be waiting for the quorum.
   const canStart = failed.some(({ state }, at) => repairs[at] === null && (state === 'stopped' || state === 'paused'))

@@ -6,9 +6,10 @@
 import { compact } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { parsePodOrdinal } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findBrokerNode, type LogEndOffsets, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 
 interface SnapshotPartition {
@@ -283,8 +284,8 @@ const findPodOrdinal = (
  * Returns the constraint that StatefulSets put on the start order. A StatefulSet without pods may begin at any ordinal,
  * and then grows at both ends. Brokers without a StatefulSet can start in any order.
  */
-export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
-  const ordinals = new Map(listSurveyedBrokerIds(now).map((id) => [id, findPodOrdinal(now, id)]))
+export const buildOrdinalConstraint = (now: SurveyWith<'brokers'>): StartConstraint => {
+  const ordinals = new Map(listAllBrokerIds(now).map((id) => [id, findPodOrdinal(now, id)]))
   return (started, next) => {
     const nextPod = ordinals.get(next) ?? null
     if (nextPod === null) return true

@@ -5,9 +5,11 @@ import type { StepResolution } from '../../engine/step.ts'
 import { adviseDoctor, adviseOnUnknown } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, listStrandedVolumes, type NodeState } from '../../model/node.ts'
+import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown } from '../../model/known.ts'
+import { type ClusterNode, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
+  countMajority,
   findIdleSoleController,
   isEnsembleInSync,
   isVoterActive,
@@ -37,6 +39,7 @@ import {
   getWorkloadName,
   listScaledAwayVoters,
 } from './identity.ts'
+import { sortByPodOrder } from './pod-order.ts'
 
 /** Whether a disk has the metadata. `unknown` means that it could not be read, not that it is empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -138,6 +141,9 @@ const isVoteless = ({ observers = [] }: KraftView, id: number): boolean =>
     (observer) => observer.id === id && observer.lastFetchAgo !== null && observer.lastFetchAgo <= MAX_VOTER_SILENCE_MS,
   )
 
+export const lacksMachine = (node: ClusterNode): boolean =>
+  node.repair?.cause === 'machine' || listStrandedVolumes(node).length > 0
+
 const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): QuorumNode => {
   const serves = view.kind === 'zookeeper' ? isZooKeeperServing(view, node) : isControllerServing(view, node)
   const voteless = view.kind === 'kraft' && serves === false && node.id.known && isVoteless(view, node.id.value)
@@ -149,7 +155,7 @@ const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): Quoru
     zxid: findLastZxid(node),
     ...(isCombined(node) ? { combined: true } : {}),
     ...(voteless ? { voteless } : {}),
-    ...((node.repair?.cause === 'machine' || listStrandedVolumes(node).length > 0) && { lacksMachine: true }),
+    ...(lacksMachine(node) && { lacksMachine: true }),
   }
 }
 
@@ -165,7 +171,7 @@ const countReportedVoters = (view: ZooKeeperView | KraftView): number => {
  */
 const computeMajority = (view: ZooKeeperView | KraftView, nodeCount: number): number => {
   if (view.kind === 'zookeeper' && view.majority?.known === true) return view.majority.value
-  return Math.floor(Math.max(nodeCount, countReportedVoters(view)) / 2) + 1
+  return countMajority(Math.max(nodeCount, countReportedVoters(view)))
 }
 
 /** Lists every node of the quorum that the platform knows, with its own state and what the other nodes report. */
@@ -183,7 +189,7 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   const nodes = voterNodes
     .map((node) => toQuorumNode(view, node))
     .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
-  const hasQuorum = valueOr(view.quorum, null)
+  const hasQuorum = view.quorum.known ? view.quorum.value : null
   const synced =
     view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null)
 
@@ -193,11 +199,16 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   )
 }
 
+export const hasKnownQuorum = (now: Survey): boolean => {
+  const status = getQuorumStatus(now)
+  return status.known && status.value.hasQuorum === true
+}
+
 /** Whether this node is the only controller, and runs but neither answers nor writes. */
-export const isSilentController = ({ members, coordination }: Survey, { name }: ClusterNode): boolean =>
-  coordination.known &&
-  isKnownFalse(coordination.value.quorum) &&
-  findIdleSoleController(filterNodesByRole(members, 'controller'))?.name === name
+export const isSilentController = (now: Survey, { name }: ClusterNode): boolean =>
+  hasFacts(now, 'members', 'coordination') &&
+  isKnownFalse(now.coordination.value.quorum) &&
+  findIdleSoleController(listNodesWithRole(now, 'controller'))?.name === name
 
 /** Whether a started node is back: it serves, or it waits for other nodes that are not up yet. */
 export const isQuorumNodeBack = (quorum: QuorumStatus, name: string): boolean => {
@@ -347,11 +358,11 @@ const adviseEmptyingEnsemble = (statefulSets: readonly string[]): string => {
  * stopped node, because it would start the node empty.
  */
 const classifyForeignEnsemble = (
-  now: Survey,
+  now: SurveyWith<'members'>,
   quorum: QuorumStatus,
   { own, because }: ForeignEnsemble,
 ): StepResolution<QuorumFailure> => {
-  const restartedByPlatform = filterNodesByRole(now.members, 'zookeeper').filter(
+  const restartedByPlatform = listNodesWithRole(now, 'zookeeper').filter(
     ({ restartPolicy }) => restartPolicy === 'always',
   )
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
@@ -376,10 +387,17 @@ const deferToBrokerRecovery = (broken: readonly QuorumNode[]): StepResolution<ne
 }
 
 /** Explains that every node of the platform serves. The quorum may still count on a node that the platform has lost. */
-const explainNoBrokenNode = (now: Survey, quorum: QuorumStatus): StepResolution<never> => {
-  const view = valueOr(now.coordination, null)
-  const silent =
-    view?.kind === 'kraft' ? valueOr(view.voters, []).filter((each) => isVoterActive(view, each) === false) : []
+const explainNoBrokenNode = (now: SurveyWith<'coordination'>, quorum: QuorumStatus): StepResolution<never> => {
+  const view = now.coordination.value
+  if (view.kind === 'zookeeper' && (!view.clusterId.known || view.clusterId.value === null))
+    return {
+      unknown: `kdr cannot tell whether ZooKeeper has this cluster: ${view.clusterId.known ? 'it has no cluster.id' : view.clusterId.why}`,
+    }
+  const listSilent = (kraft: KraftView) =>
+    mapKnown(kraft.voters, (all) => all.filter((each) => isVoterActive(kraft, each) === false))
+  const voters = view.kind === 'kraft' ? listSilent(view) : known([], now.coordination.by)
+  if (!voters.known) return { unknown: `the voters could not be read: ${voters.why}` }
+  const silent = voters.value
   const summary = `the ${formatQuorumName(quorum)} has quorum`
   if (silent.length === 0)
     return { blocked: `${summary} and every node serves: there is nothing to recover`, nothingToRecover: true }
@@ -398,8 +416,9 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: adviseOnUnknown(status) }
   const quorum = status.value
-  const view = valueOr(now.coordination, null)
-  if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))
+  if (!hasFacts(now, 'members', 'coordination')) return explainUnread(now, 'members', 'coordination')
+  const view = now.coordination.value
+  if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
     return {
       blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
       hint: 'finish or roll back the migration first',
@@ -416,7 +435,7 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
   if (quorum.hasQuorum === null) {
-    const why = view === null || view.quorum.known ? '' : view.quorum.why
+    const why = view.quorum.known ? '' : view.quorum.why
     return { unknown: `kdr cannot tell whether there is a quorum: ${why}` }
   }
 
@@ -427,10 +446,8 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
       hint: adviseDoctor(),
     }
 
-  const broken = sortForStart(
-    now,
-    quorum.members.filter(({ serves }) => serves !== true),
-  )
+  const notServing = quorum.members.filter(({ serves }) => serves !== true)
+  const broken = sortByPodOrder(now, quorum, sortForStart(now, notServing))
   if (!quorum.hasQuorum) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
 
   // With ZooKeeper, the controller may still be registered but no longer act, although every server works.

@@ -256,7 +256,7 @@ const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAns
   if (unfinishedRestore !== undefined) return null
   if (verdict === 'healthy')
     return passReadiness(
-      toEvidence(listServingBrokers(survey).length, 'broker'),
+      hasFacts(survey, 'brokers') ? toEvidence(listServingBrokers(survey).length, 'broker') : null,
       because,
       unknownReadiness('no broker serves'),
     )
@@ -311,7 +311,9 @@ const checkThrottles = ({ survey, commands }: ReadinessFacts): ReadinessAnswer =
     return unknownReadiness(explainUnread(survey, 'throttles', 'reassigning').unknown, null, 'low')
   const removals = planThrottleRemoval(survey, null)
   if (removals.length === 0)
-    return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
+    return hasFacts(survey, 'brokers')
+      ? passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), 'no throttle is left behind')
+      : unknownReadiness(explainUnread(survey, 'brokers').unknown, null, 'low')
 
   // A throttle needs both a list of replicas and a rate.
   const isInEffect = new Set(survey.throttles.value.map(({ type }) => type)).size > 1

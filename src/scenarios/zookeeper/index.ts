@@ -45,8 +45,16 @@ import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/sta
 import { describeLoggedDamage, findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
-import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import {
+  isKnownAs,
+  isKnownFalse,
+  isKnownTrue,
+  type Known,
+  valueForDisplay,
+  valueOrSafeChoice,
+} from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import { isVoterActive, type KraftView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
@@ -77,11 +85,13 @@ const clusterIdChangedRule: DiagnosisRule = {
 
     const current = getCurrentClusterId(survey)
     const anyUp = [...status.values()].some((broker) => broker.status === 'up')
+    // Without the nodes, no disk is evidence for or against the id, and the rule ends as unknown unless brokers serve.
+    const brokerNodes = valueOrSafeChoice(survey.members, []).filter(({ roles }) => roles.includes('broker'))
     // No broker runs, and no pod mounts their disks. A recovery looks at the disks first and then compares them.
-    if (!anyUp && areAllDisksUninspected(filterNodesByRole(survey.members, 'broker')))
+    if (!anyUp && areAllDisksUninspected(brokerNodes))
       return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
 
-    const volumes = filterNodesByRole(survey.members, 'broker').flatMap((node) => node.volumes)
+    const volumes = brokerNodes.flatMap((node) => node.volumes)
     const idsOnDisks = volumes.flatMap((volume) =>
       volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : [],
     )
@@ -156,6 +166,7 @@ const brokerDetachedRule: DiagnosisRule = {
   serves: true,
   doNot: [],
   evaluate: ({ survey }) => {
+    if (!hasFacts(survey, 'brokers')) return ruleUnknown('whether the quorum knows every broker')
     const whyUnproven = findMetadataDoubt(survey)
     if (whyUnproven !== null) return ruleUnknown(whyUnproven)
 
@@ -200,7 +211,8 @@ const quorumLostRule: DiagnosisRule = {
 
     // From here on, a known answer means that there is no quorum.
     if (view.quorum.known) {
-      const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
+      if (!hasFacts(survey, 'members')) return ruleMatches('zookeeper', `the ${quorumName} is lost`, view.quorum.by)
+      const nodes = listNodesWithRole(survey, getQuorumRole(view))
       const missingSnapshots = findMissingSnapshots(survey)
       if (missingSnapshots !== null)
         return {
@@ -208,14 +220,14 @@ const quorumLostRule: DiagnosisRule = {
           advice: missingSnapshots.advice,
         }
       const intact = nodes
-        .filter(({ signals }) => findLoggedDamage(survey, valueOr(signals, [])) === null)
+        .filter(({ signals }) => findLoggedDamage(survey, valueForDisplay(signals, [])) === null)
         .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
         .map(({ name }) => name)
 
       // If every node of the quorum has lost its data, KRaft still has a copy of the metadata log on each broker.
       // ZooKeeper has no such copy.
       const areAllBlank = nodes.length > 0 && !nodes.some(mayHaveData)
-      const mayHaveCopy = filterNodesByRole(survey.members, 'broker').some(mayHaveData)
+      const mayHaveCopy = listNodesWithRole(survey, 'broker').some(mayHaveData)
       if (areAllBlank && view.kind === 'kraft' && mayHaveCopy)
         return ruleMatches(
           'zookeeper',
@@ -233,8 +245,9 @@ const quorumLostRule: DiagnosisRule = {
       }
     }
 
+    if (!hasFacts(survey, 'members')) return ruleUnknown(`the ${quorumName}: ${view.quorum.why}`)
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
-    const controllers = filterNodesByRole(survey.members, 'controller')
+    const controllers = listNodesWithRole(survey, 'controller')
     const running = controllers.filter((node) => isRunning(node) === true).length
     if (
       view.kind === 'kraft' &&
@@ -301,9 +314,9 @@ const quorumNodeDownRule: DiagnosisRule = {
  * rules for brokers, because it is recovered as a broker.
  */
 const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts, view: KraftView): RuleResult => {
-  if (!survey.members.known) return ruleUnknown('whether every controller runs')
+  if (!hasFacts(survey, 'members')) return ruleUnknown('whether every controller runs')
 
-  const allControllers = filterNodesByRole(survey.members, 'controller')
+  const allControllers = listNodesWithRole(survey, 'controller')
   const scaledAway = listScaledAwayVoters(survey)
   const controllers = allControllers.filter((node) => !node.roles.includes('broker') && !scaledAway.has(node.name))
   const down = controllers.filter((node) => isRunning(node) === false)

@@ -34,7 +34,7 @@ import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { waitForQuorum } from '../../steps/quorum/repair-node.ts'
 import { replaceStalledController } from '../../steps/quorum/replace-controller.ts'
 import { compareSnapshotWithDisks } from '../../steps/quorum/snapshot.ts'
-import { confirmFailedQuorum } from '../../steps/quorum/stopped-controllers.ts'
+import { confirmFailedQuorum } from '../../steps/quorum/stopped-nodes.ts'
 import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
@@ -54,7 +54,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
     saveEvidence: captureQuorumEvidence(inputs).step,
     confirmFailure: decisions.confirmed.parts,
     inspectBrokers: [
-      inspectSilentBrokers(hasMetadata),
+      inspectSilentBrokers(() => hasMetadata() || (isCase(QUORUM_CASES.allDataLost) && options.snapshot !== null)),
       decisions.replicasBefore.step,
       ...warnOfOldDisks(sources.findNewestBackup),
     ],
@@ -75,7 +75,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
       checkClusterId: checkQuorumClusterId(inputs),
       startBrokersStoppedForSnapshot: [waitForSnapshotSessions(snapshotPlan), startBrokersInOrder(snapshotPlan, disks)],
       waitForRegistration: waitForReregistration(inputs),
-      replaceStalledController: replaceStalledController(),
+      replaceStalledController: replaceStalledController(inputs),
 
       findDeadBrokers: [
         inspectBrokerDisks(),

@@ -13,7 +13,7 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
 import { advise, adviseDoctor, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import {
@@ -125,6 +125,22 @@ export const resolveFailedBroker = (
   }
 }
 
+/** Returns the answer for stopped nodes whose broker id is only on disks that kdr has not read, or null. */
+const explainUninspectedNodes = (now: Survey): StepResolution<never> | null => {
+  if (!hasFacts(now, 'members')) return null
+  const unread = listNodesWithRole(now, 'broker').filter(
+    (node) => !node.id.known && hasUninspectedDisks(node) && !isAutoRestarting(node),
+  )
+  return unread.length === 0
+    ? null
+    : {
+        unknown:
+          `kdr has not read the disks of ${joinTruncatedNames(unread)}, ` +
+          'and only they show which broker each node runs and whether it has its records',
+        hint: advise`${kdr('recover', 'multi-broker')} reads them in a pod of its own. If Kubernetes refuses that pod, remove the cause first`,
+      }
+}
+
 /**
  * Returns the refusal for stopped nodes whose broker id is neither on their disks nor in their settings. Waiting would
  * not reveal that id. Returns null if there is no such node, or if kdr cannot tell the id of some node for another
@@ -133,7 +149,7 @@ export const resolveFailedBroker = (
 export const explainIdlessNodes = (now: Survey): StepResolution<never> | null => {
   const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
   const brokersWithoutNode = valueForDisplay(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
-  if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return null
+  if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return explainUninspectedNodes(now)
 
   const names = joinTruncatedNames(nodes)
   const blocked = `kdr cannot tell which broker ran in ${names}: neither disks nor settings show an id`

@@ -4,7 +4,7 @@
 //
 // A survey is one reading of the cluster's state.
 import { unique } from '../../collections.ts'
-import { act, forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
+import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
 import { buildRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -23,16 +23,16 @@ import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse } from '../../model/known.ts'
-import { filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { hasUninspectedDisks } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { projectBrokerDown, projectDisksInspected, projectNode } from '../../survey/projection.ts'
+import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { buildDiskInspection } from '../disks/inspection.ts'
 import { canHoldDown, listNodesToStop, withNodeStopped } from '../nodes.ts'
 import { pauseOperatorToHold } from '../operator.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { checkNodesHeld, findScaledSets, formatHoldCommands, stopNodes } from '../quorum/rebuild-quorum.ts'
 import { projectScaledDown } from '../quorum/scale-down.ts'
-import { inspectClaimsWithFallback, previewInspection } from './inspect-disks.ts'
 
 interface BrokerHoldTarget {
   readonly members: readonly string[]
@@ -124,31 +124,15 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
     done: checkNodesHeld,
   })
 
-const listUninspectedBrokers = (now: Survey): readonly string[] =>
-  listNames(filterNodesByRole(now.members, 'broker').filter(hasUninspectedDisks))
+const listUninspectedBrokers = (now: SurveyWith<'members'>) =>
+  listNodesWithRole(now, 'broker').filter(hasUninspectedDisks)
 
 const inspectStoppedBrokers = (): Step =>
-  perform<Pick<BrokerHoldTarget, 'members'>, void>({
+  buildDiskInspection({
     id: 'look-at-broker-claims',
     title: 'Look at the disks of the stopped brokers',
     why: 'No running pod shows these disks.',
-    effect: 'probe',
-    aspects: ['members'],
-    budget: { expected: seconds(15), deadline: minutes(30) },
-    guards: [],
-    resolve: async (world) => {
-      const members = listUninspectedBrokers(await world.survey())
-      return members.length === 0 ? { nothing: 'kdr has already seen every disk' } : { target: { members } }
-    },
-    preview: previewInspection,
-    act: (world, { members }, signal) =>
-      inspectClaimsWithFallback(
-        world,
-        members.map((name) => ({ name, replicas: true })),
-        signal,
-      ),
-    expect: (now, { members }) => projectDisksInspected(now, members),
-    summary: (_, { members }) => `kdr has looked at the disks of ${joinTruncated(members)}`,
+    select: listUninspectedBrokers,
   })
 
 /**
@@ -164,7 +148,7 @@ export const inspectSilentBrokers = (applies: () => boolean): RunbookPart =>
     readsSurvey: 'last',
     needs: ['members'],
     items: (now) =>
-      applies() && isEveryBrokerSilent(now) && listUninspectedBrokers(now).length > 0
+      applies() && (!hasFacts(now, 'members') || (isEveryBrokerSilent(now) && listUninspectedBrokers(now).length > 0))
         ? [{ key: 'brokers', title: 'the brokers', parts: [inspectStoppedBrokers()] }]
         : [],
   })

@@ -12,6 +12,7 @@
 // and is "projected" if a dry run has only predicted it. A "copy" is one broker's log of a partition. An "incarnation"
 // is one life of a node's process, container or pod.
 import { compact, pushToGroup, unique } from '../../collections.ts'
+import type { FailedReads } from '../../engine/step/fields.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
@@ -49,18 +50,23 @@ import {
 import type { RecordsOnNoDisk } from '../../judgement/loss/missing-records.ts'
 import { listLedEpochs, listOlderDisks } from '../../judgement/loss/older-disks.ts'
 import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
+import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
-import { hasFacts } from '../../model/facts.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { groupByReason } from '../../judgement/shared-reasons.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import {
+  isKnownFalse,
+  isKnownTrue,
+  type Known,
+  known,
+  listKnownValues,
+  unknown,
+  valueOrSafeChoice,
+} from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import {
-  findBrokerById,
-  findBrokerNode,
-  listPartitionRows,
-  listSurveyedBrokerIds,
-  type Survey,
-} from '../../model/survey.ts'
+import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
@@ -210,7 +216,9 @@ const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
  * it returns all brokers if one of them starts together with the quorum or `all` is set, and otherwise none.
  */
 export const selectDisksToList = (now: Survey, restarting: readonly number[], all = false): readonly number[] => {
-  const ids = listSurveyedBrokerIds(now)
+  // Without the brokers, no disk can be found. The failed listings then keep these brokers from starting.
+  if (!hasFacts(now, 'brokers')) return restarting
+  const ids = listAllBrokerIds(now)
   if (!now.partitions.known) return all || ids.some((id) => startsBeforeIsrKnown(now, id)) ? ids : []
   const inSync = buildRunningIsrLookup(now, restarting)
   const selected = new Set<number>()
@@ -227,8 +235,8 @@ export const selectDisksToList = (now: Survey, restarting: readonly number[], al
  * Marks the partitions as unknown if the quorum has lost its metadata. Its empty list of partitions would otherwise
  * become the baseline.
  */
-const distrustEmptyMetadata = (now: Survey): Survey => {
-  const lossProof = valueOr(now.partitions, null)?.size === 0 ? findMetadataLossProof(now) : null
+const distrustEmptyMetadata = (now: SurveyWith<'brokers'>): SurveyWith<'brokers'> => {
+  const lossProof = now.partitions.known && now.partitions.value.size === 0 ? findMetadataLossProof(now) : null
   return lossProof === null ? now : { ...now, partitions: unknown(lossProof, now.partitions.by) }
 }
 
@@ -263,7 +271,22 @@ const listDisk = async (
   }
 }
 
+/** Says what kdr could not read of this disk, be it all or single replicas. Returns null if it has read everything. */
+const explainUnreadListing = (listing: Known<DiskListing>): string | null =>
+  listing.known ? describeUnreadReplicas(listing.value.replicas.values()) : listing.why
+
+const describeUnreadDisks = (now: Survey, disks: ReplicaFacts['disks']): readonly string[] => {
+  const unread = [...disks].flatMap(([broker, listing]) => {
+    const why = explainUnreadListing(listing)
+    return why === null ? [] : [{ broker, name: findBrokerNode(now, broker)?.name ?? '', why }]
+  })
+  return groupByReason(unread.sort((a, b) => a.broker - b.broker)).map(
+    ({ items, why }) => `${nameBrokers(items.map(({ broker }) => broker))} (${why})`,
+  )
+}
+
 const summarizeComparison = (
+  now: Survey,
   compared: readonly ReplicaComparison[],
   { disks }: ReplicaFacts,
   partitions: number | null,
@@ -283,10 +306,13 @@ const summarizeComparison = (
   const missing = compared.flatMap(({ name, missing: records }) =>
     records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : [],
   )
-  const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
+  const unread = describeUnreadDisks(now, disks)
+  const { length: readCount } = listKnownValues([...disks.values()])
   const complete = compared.filter((one) => one.unread.length === 0).length
   const parts = compact([
-    `read ${plural(disks.size - unread.length, 'disk')}, and compared the replicas of ${plural(complete, 'partition')}`,
+    readCount === 0
+      ? 'read no disk, so kdr cannot tell which records the brokers have'
+      : `read ${plural(readCount, 'disk')}, and compared the replicas of ${plural(complete, 'partition')}`,
     ...[...behind, ...missing].slice(0, MAX_DETAILS),
     unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
   ])
@@ -349,6 +375,9 @@ export const createReplicaDisks = (
     uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
   })
 
+  const listUnreadBrokers = (): readonly number[] =>
+    [...disks].flatMap(([broker, listing]) => (explainUnreadListing(listing) === null ? [] : [broker]))
+
   /**
    * Lists the disks of these brokers unless a valid listing is cached, and returns how many it has listed. A log
    * without a leader does not change, so a listing stays valid while its broker runs. Once the broker has stopped
@@ -362,9 +391,10 @@ export const createReplicaDisks = (
   ): Promise<number> => {
     projectedCopies = now.projectedCopies
     projectedLosses = now.projectedLosses ?? []
+    const unread = listUnreadBrokers()
     const isStale = (broker: number): boolean => {
       const node = findBrokerNode(now, broker)
-      if (!disks.has(broker) || (retryBrokers.includes(broker) && disks.get(broker)?.known !== true)) return true
+      if (!disks.has(broker) || (retryBrokers.includes(broker) && unread.includes(broker))) return true
       return (
         node !== undefined &&
         getNodeState(node) === 'stopped' &&
@@ -439,8 +469,11 @@ export const createReplicaDisks = (
   }
 
   /** Lists the disks that matter now, compares the replicas on them, and returns the result as a baseline. */
-  const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
-    const now = distrustEmptyMetadata(await surveyWithPartitions(world))
+  const takeBaseline = async (
+    world: ReadWorld,
+    now: SurveyWith<'brokers'>,
+    id: keyof typeof STEP_TITLES,
+  ): Promise<RecordedBaseline> => {
     const restarting = failed().map(({ broker }) => broker)
 
     // Find the failed brokers that have already restarted. Such a broker may have led and made others delete records,
@@ -457,7 +490,8 @@ export const createReplicaDisks = (
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
 
-    const table = valueOr(now.partitions, null)
+    // The baseline stores null for partitions that were not read, and the loss is then measured by the disks alone.
+    const table = valueOrSafeChoice(now.partitions, null)
     const uncleanTopics = listUncleanElectionTopics(now)
     const currentFacts = () => ({ ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) })
     const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
@@ -468,7 +502,7 @@ export const createReplicaDisks = (
     const comparedFacts = currentFacts()
 
     const inSync = buildRunningIsrLookup(now, restarting)
-    const singleReplica = listPartitionRows(now)
+    const singleReplica = [...(table?.rows() ?? [])]
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
       .map((row) => compareReplicas(now, comparedFacts, row))
 
@@ -490,11 +524,48 @@ export const createReplicaDisks = (
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
       isUneven: compared.some(({ behind }) => behind.some(isOnIntactDisk)),
       uncleanTopics,
-      ...summarizeComparison(compared, comparedFacts, table?.size ?? null),
+      ...summarizeComparison(now, compared, comparedFacts, table?.size ?? null),
     }
     if (compared.length > 0 && !isProjected(now))
       journalDiskLoss(world, [...recorded(), ...laterBaselines, baseline], true)
     return baseline
+  }
+
+  const refresh = async (world: ReadWorld, now: Survey, brokers: readonly number[], unread: readonly number[] = []) => {
+    // If some partition had no replica in sync, its new leader may lack records that a broker which starts later has.
+    // So list the disks of the starting brokers too.
+    const hasCompared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
+    const listedCount = await listDisks(
+      world,
+      now,
+      unique([...selectDisksToList(now, brokers), ...(hasCompared ? brokers : []), ...unread]),
+      [...brokers, ...unread],
+    )
+    const needsComparison = now.partitions.known && (listedCount > 0 || (hasCompared && brokers.length > 0))
+    const offline = needsComparison ? compareOfflinePartitions(now, facts(), brokers) : []
+
+    // Look again for older disks. Only a new leader can reveal one, and right after the crash there may have been
+    // none.
+    const hasFoundOlder = await findOlderDisks(world, now, offline)
+
+    // Add a baseline only if kdr has learnt something: it has listed a disk, or has found an older one.
+    const newlyListed = listedCount > 0 ? offline : []
+    const toRecord = hasFoundOlder ? compareOfflinePartitions(now, facts(), brokers) : newlyListed
+    if (toRecord.length > 0)
+      laterBaselines.push({
+        takenAt: now.takenAt,
+        processes: [],
+        inSync: null,
+        ends: Object.fromEntries(toRecord.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)])),
+      })
+    if (toRecord.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...laterBaselines], false)
+
+    for (const broker of brokers) await queryLeaders(world, now, broker)
+  }
+
+  const failedReads: FailedReads = {
+    count: () => listUnreadBrokers().length,
+    retry: async (world) => refresh(world, await world.survey(), [], listUnreadBrokers()),
   }
 
   return {
@@ -517,37 +588,7 @@ export const createReplicaDisks = (
     acceptLoss: (missing) => {
       for (const { name, records } of missing) accepted.set(name, records)
     },
-    refresh: async (world, now, brokers) => {
-      // If some partition had no replica in sync, its new leader may lack records that a broker which starts later has.
-      // So list the disks of the starting brokers too.
-      const hasCompared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      const listedCount = await listDisks(
-        world,
-        now,
-        unique([...selectDisksToList(now, brokers), ...(hasCompared ? brokers : [])]),
-        brokers,
-      )
-      const needsComparison = now.partitions.known && (listedCount > 0 || (hasCompared && brokers.length > 0))
-      const offline = needsComparison ? compareOfflinePartitions(now, facts(), brokers) : []
-
-      // Look again for older disks. Only a new leader can reveal one, and right after the crash there may have been
-      // none.
-      const hasFoundOlder = await findOlderDisks(world, now, offline)
-
-      // Add a baseline only if kdr has learnt something: it has listed a disk, or has found an older one.
-      const newlyListed = listedCount > 0 ? offline : []
-      const toRecord = hasFoundOlder ? compareOfflinePartitions(now, facts(), brokers) : newlyListed
-      if (toRecord.length > 0)
-        laterBaselines.push({
-          takenAt: now.takenAt,
-          processes: [],
-          inSync: null,
-          ends: Object.fromEntries(toRecord.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)])),
-        })
-      if (toRecord.length > 0 && !isProjected(now)) journalDiskLoss(world, [...recorded(), ...laterBaselines], false)
-
-      for (const broker of brokers) await queryLeaders(world, now, broker)
-    },
+    refresh,
     record: (id) => {
       const decision = decide<RecordedBaseline>({
         id,
@@ -556,7 +597,12 @@ export const createReplicaDisks = (
           'Kafka elects a broker without checking its disk. ' +
           'The other replicas then delete the records that it lacks.',
         budget: { expected: seconds(5), deadline: minutes(20) },
-        resolve: async (world) => ({ target: await takeBaseline(world, id) }),
+        resolve: async (world) => {
+          const now = await surveyWithPartitions(world)
+          if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
+          return { target: await takeBaseline(world, distrustEmptyMetadata(now), id) }
+        },
+        failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
         summary: ({ summary }) => summary,
       })
@@ -571,14 +617,16 @@ export const createReplicaDisks = (
  * not wait for them if there is no quorum.
  */
 export const surveyWithPartitions = (world: ReadWorld): Promise<Survey> => {
-  const isComplete = ({ members, partitions, coordination }: Survey) =>
-    members.known && (partitions.known || (coordination.known && isKnownFalse(coordination.value.quorum)))
+  const isComplete = ({ members, brokers, partitions, coordination }: Survey) =>
+    members.known &&
+    brokers.known &&
+    (partitions.known || (coordination.known && isKnownFalse(coordination.value.quorum)))
   return surveyUntil(world, isComplete, { aspects: ['members', 'brokers', 'coordination', 'partitions'], attempts: 10 })
 }
 
 /** Returns the running broker processes, except those that refuse connections: their disks may not match the ISR. */
-const listRunningProcesses = (now: Survey, except: readonly number[]): RecordLossBaseline['processes'] =>
-  valueOr(now.brokers, []).flatMap(({ id, reachable }) => {
+const listRunningProcesses = (now: SurveyWith<'brokers'>, except: readonly number[]): RecordLossBaseline['processes'] =>
+  now.brokers.value.flatMap(({ id, reachable }) => {
     const node = findBrokerNode(now, id)
     if (
       node === undefined ||

@@ -6,6 +6,7 @@
 // what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
 
 import { unique } from '../../collections.ts'
+import { doneWith } from '../../engine/step/facts.ts'
 import {
   type Decision,
   decide,
@@ -25,17 +26,11 @@ import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
-import { advise, adviseOnUnknown, joinAdvice, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownFalse, known, valueOr } from '../../model/known.ts'
-import {
-  findBrokerById,
-  findBrokerNode,
-  listPartitionRows,
-  listSurveyedBrokerIds,
-  listUnmatchedBrokerNodes,
-  type Survey,
-} from '../../model/survey.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { isKnownFalse, known } from '../../model/known.ts'
+import { findBrokerById, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
@@ -74,11 +69,11 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
       commands:
         failedQuorum.value().kind === 'zookeeper' ? [commands.kafka('zookeeper-shell', ['get', '/cluster/id'])] : [],
     }),
-    done: (now, { clusterId }) => {
+    done: doneWith(['members', 'coordination'], (now, { clusterId }) => {
       const problem = findClusterMismatch(now, clusterId)
       if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
-      const view = valueOr(now.coordination, null)
-      if (view?.kind === 'zookeeper' && !view.clusterId.known)
+      const view = now.coordination.value
+      if (view.kind === 'zookeeper' && !view.clusterId.known)
         return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
       if (now.clusterId.known) return { state: 'done', detail: `cluster.id ${now.clusterId.value}`, routine: true }
 
@@ -90,7 +85,7 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
       return noBrokerCanAnswer
         ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
         : { state: 'under-way', detail: now.clusterId.why }
-    },
+    }),
   })
 
 /** Whether the broker stays down until a person or a later step starts it. */
@@ -145,9 +140,10 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
     budget: { expected: seconds(10), deadline: minutes(5) },
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       // Add the brokers that run now. A node that is both broker and controller may be missing from the earlier list:
       // while it had no pod, kdr did not know its broker id.
-      const running = listSurveyedBrokerIds(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
+      const running = listAllBrokerIds(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
       const brokers = unique([...failedQuorum.value().brokers, ...running])
       return { target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers } }
     },
@@ -249,7 +245,8 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
       const { status, because } = getBrokerStatus(now, broker)
       if (status !== 'up') return { state: 'under-way', detail: because, ...findLogRecoveryActivity(observed.node) }
       // These partitions need a leader before the next broker starts, because that broker may lack records.
-      const waiting = listPartitionRows(now).filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length
+      if (!hasFacts(now, 'partitions')) return { state: 'unknown', detail: explainUnread(now, 'partitions').unknown }
+      const waiting = listAllPartitions(now).filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length
       if (waiting === 0) return { state: 'done', detail: `broker ${broker} serves` }
       return { state: 'under-way', detail: `${waiting} partitions that broker ${broker} may lead have no leader yet` }
     },
@@ -274,12 +271,11 @@ export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: R
 /** How long ZooKeeper sessions may outlive the last broker. Until they end, the last known ISRs cannot be read. */
 const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
 
-const listBrokersNotUp = (now: Survey): readonly number[] =>
-  listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
+const listBrokersNotUp = (now: SurveyWith<'brokers'>): readonly number[] =>
+  listAllBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
-  if (!now.brokers.known)
-    return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
+  if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
   // A running broker whose status is unknown is not restarted: the verification checks it again.
   const down = listBrokersNotUp(now).filter(
     (id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running',
@@ -288,8 +284,8 @@ const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
   if (!('target' in dead)) return dead
 
   // The `unrun` brokers still have replicas assigned, but no node that runs them.
-  const unrun = listSurveyedBrokerIds(now).filter((id) => isBrokerWithoutNode(now, id))
-  const survivors = listSurveyedBrokerIds(now).filter((id) => !down.includes(id) && !unrun.includes(id))
+  const unrun = listAllBrokerIds(now).filter((id) => isBrokerWithoutNode(now, id))
+  const survivors = listAllBrokerIds(now).filter((id) => !down.includes(id) && !unrun.includes(id))
   return { target: { dead: dead.target, survivors, gone: [], unrun } }
 }
 
@@ -298,8 +294,9 @@ const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
  * again.
  */
 const isSettled = (now: Survey): boolean =>
-  !hasQuorum(now) ||
-  (now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
+  (now.coordination.known && !hasQuorum(now)) ||
+  (hasFacts(now, 'brokers', 'partitions') &&
+    listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
 
 /** Builds the step that finds the brokers that are down. The result is journalled, so a resume uses the same ones. */
 export const identifyDeadBrokers = (): Decision<BrokerOutage> =>

@@ -6,8 +6,8 @@ import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getHighestLeaderEpochs, listRaisedEpochs, listStaleEpochs } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { valueOr } from '../../model/known.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'
@@ -99,9 +99,11 @@ const readZooKeeperEpochs = async (
 const COMPARISON_WINDOW_MS = minutes(2)
 
 /** Returns the start time of the ZooKeeper node that completed the majority, or null if that is not known. */
-const findQuorumStartTime = ({ members }: Survey): Instant | null => {
-  const all = filterNodesByRole(members, 'zookeeper')
-  const starts = all.flatMap(({ startedAt }) => valueOr(startedAt, null) ?? []).sort((a, b) => a - b)
+const findQuorumStartTime = (now: Survey): Instant | null => {
+  if (!hasFacts(now, 'members')) return null
+  const all = listNodesWithRole(now, 'zookeeper')
+  // A start that kdr could not read counts as long ago, which makes the comparison late.
+  const starts = all.flatMap(({ startedAt }) => valueOrSafeChoice(startedAt, 0) ?? []).sort((a, b) => a - b)
   return starts[Math.floor(all.length / 2)] ?? null
 }
 

@@ -1,9 +1,10 @@
 // Saves the evidence of a broken quorum before any node starts: the nodes' logs, and ZooKeeper's status answers. If the
 // majority has lost its data, kdr also copies the surviving node's data, which may be the only copy of the metadata.
-import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
-import { filterNodesByRole } from '../../model/node.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { isKnownAs } from '../../model/known.ts'
 import { findNodeByName } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -46,12 +47,17 @@ export const captureQuorumEvidence = ({ failedQuorum }: QuorumStepInputs): Decis
     sentence: 'save logs, answers and metadata in the folder of the run',
     listNodes: () => failedQuorum.value().broken.map(({ name }) => name),
     save: async (world) => {
-      const { members } = await world.survey()
+      const now = await world.survey()
+      if (!hasFacts(now, 'members'))
+        return saveNodeEvidence(
+          world,
+          failedQuorum.value().broken.map(({ name }) => name),
+        )
       const role = getQuorumRole(failedQuorum.value())
-      const nodes = filterNodesByRole(members, role)
+      const nodes = listNodesWithRole(now, role)
       // Also save the logs of dead brokers. This run starts them later, which overwrites their logs.
-      const dead = filterNodesByRole(members, 'broker').filter(
-        ({ roles, state }) => !roles.includes(role) && state.known && state.value !== 'running',
+      const dead = listNodesWithRole(now, 'broker').filter(
+        ({ roles, state }) => !roles.includes(role) && !isKnownAs(state, 'running'),
       )
       const names = [...nodes, ...dead].map(({ name }) => name)
       const saved = await saveNodeEvidence(world, names)
@@ -134,7 +140,7 @@ export const copySurvivorData = ({ failedQuorum }: QuorumStepInputs): Decision<S
  * after those nodes have started, and before any node with an empty disk starts.
  */
 export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =>
-  act<Pick<SurvivorCopies, 'left'>>({
+  perform<Pick<SurvivorCopies, 'left'>, void>({
     id: 'copy-running-survivor',
     title: 'Copy the data of a surviving node that could not be read earlier',
     why: COPY_REASON,
@@ -153,6 +159,5 @@ export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =
         })
       }
     },
-    expect: (now) => now,
-    done: (_, { left }) => ({ state: 'done', detail: `saved the data of ${left.join(', ')}` }),
+    summary: (_, { left }) => `saved the data of ${left.join(', ')}`,
   })

@@ -6,6 +6,7 @@ import { type Decision, decide, type Step, type StepResolution, waitFor } from '
 import { joinTruncated } from '../../judgement/findings.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
+import { listEnclosedEmptyNodes, sortByPodOrder } from '../../judgement/quorum/pod-order.ts'
 import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
 import {
   classifyQuorumFailure,
@@ -15,7 +16,8 @@ import {
   type QuorumRecoveryCase,
 } from '../../judgement/quorum/status.ts'
 import { advise, adviseOnUnknown, type Message } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -101,8 +103,10 @@ export const resolveFailedQuorum = (
       because,
       broken: broken.map(({ name, disk, combined }) => ({ name, disk, combined: combined === true })),
       // If the quorum has lost this cluster's metadata, only the brokers know the right id. `foreign` is the id on
-      // their disks, and is set if ZooKeeper serves without the data of this cluster.
-      clusterId: foreign ?? (failureCase === 'kraft-lost' ? findBrokersClusterId(now) : valueOr(now.clusterId, null)),
+      // their disks, and is set if ZooKeeper serves without the data of this cluster. With null, the guards compare
+      // with the id on the disks.
+      clusterId:
+        foreign ?? (failureCase === 'kraft-lost' ? findBrokersClusterId(now) : valueOrSafeChoice(now.clusterId, null)),
       foreign: foreign !== undefined,
       brokers: now.brokers.value.map(({ id }) => id),
     },
@@ -115,16 +119,24 @@ export const resolveFailedQuorum = (
  * this cluster; the code calls it "forgetful". If fewer than a majority of the controllers have the metadata, the case
  * becomes `kraft-lost`, which rebuilds the quorum. Otherwise the forgetful controllers start last.
  */
-export const checkControllerLogs = (now: Survey, quorum: FailedQuorum, copies: readonly NodeCopy[]): FailedQuorum => {
+export const checkControllerLogs = (
+  now: SurveyWith<'members'>,
+  quorum: FailedQuorum,
+  copies: readonly NodeCopy[],
+): StepResolution<FailedQuorum> => {
+  const status = getQuorumStatus(now)
+  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}` }
   const forgetful = copies.filter(({ copy }) => hasForgottenCluster(now, copy)).map(({ node }) => node.name)
-  const { members = [], majority = 0 } = valueOr(getQuorumStatus(now), null) ?? {}
+  const { members, majority } = status.value
   const intact = members.filter(({ name, disk }) => disk === 'intact' && !forgetful.includes(name))
 
-  const toLost = (why: string): FailedQuorum => ({
-    ...quorum,
-    case: 'kraft-lost',
-    because: `the controller quorum is lost; ${why}`,
-    clusterId: findBrokersClusterId(now),
+  const toLost = (why: string): StepResolution<FailedQuorum> => ({
+    target: {
+      ...quorum,
+      case: 'kraft-lost',
+      because: `the controller quorum is lost; ${why}`,
+      clusterId: findBrokersClusterId(now),
+    },
   })
   // A "second history" is a log that a quorum wrote after it had started empty. Only a rebuild removes it.
   if (forgetful.length > 0 && (intact.length < majority || hasSecondHistory(now, copies)))
@@ -135,7 +147,13 @@ export const checkControllerLogs = (now: Survey, quorum: FailedQuorum, copies: r
   const stoppedForgetful = members.filter(({ name, state }) => forgetful.includes(name) && state === 'stopped')
   const startsLast = (node: BrokenQuorumNode) => stoppedForgetful.some(({ name }) => name === node.name)
   const last = quorum.broken.filter(startsLast).map((node) => ({ ...node, disk: 'blank' as const }))
-  return { ...quorum, broken: [...quorum.broken.filter((node) => !startsLast(node)), ...last] }
+  const broken = sortByPodOrder(now, status.value, [...quorum.broken.filter((node) => !startsLast(node)), ...last])
+
+  // If its StatefulSet cannot start it last, a rebuild gives it the log before any controller starts.
+  const enclosed = broken.some(({ disk }) => disk === 'unknown') ? [] : listEnclosedEmptyNodes(now, broken, majority)
+  return enclosed.length > 0
+    ? toLost(`${joinTruncated(enclosed)} has no metadata, and its StatefulSet cannot start the others without it`)
+    : { target: { ...quorum, broken } }
 }
 
 /**
@@ -177,7 +195,8 @@ export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Dec
       retryWhileUnknown(world, async (now) => {
         const found = resolveFailedQuorum(now, hasSnapshot, ifNeeded)
         if (!('target' in found) || found.target.case !== 'kraft') return found
-        return { target: checkControllerLogs(now, found.target, await readControllerCopies(world, now)) }
+        if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+        return checkControllerLogs(now, found.target, await readControllerCopies(world, now))
       }),
     migrate: upgradeJournalledQuorum,
     preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),

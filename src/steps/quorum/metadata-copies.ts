@@ -4,7 +4,7 @@
 //
 // A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact } from '../../collections.ts'
-import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
@@ -22,34 +22,32 @@ import {
 } from '../../judgement/quorum/metadata-copies.ts'
 import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '../../judgement/quorum/rebuild-plan.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/formats/metadata-log.ts'
-import { type Known, known, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, type Known, known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
-import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { inspectClaimsWithFallback, previewInspection } from '../brokers/inspect-disks.ts'
+import { buildDiskInspection, PARALLEL_METADATA_READS } from '../disks/inspection.ts'
 import { canHoldDown, getNodeState } from '../nodes.ts'
 
 const READ_TIMEOUT_MS = minutes(10)
-/** How many copies kdr reads at once. Each is in memory while it is checked, and may have hundreds of megabytes. */
-const PARALLEL_READS = 3
 
 /**
  * Returns the controllers and brokers, except former controllers of which only a volume claim is left after a
  * scale-down.
  */
-export const listKraftNodes = (now: Survey): readonly ClusterNode[] => {
+export const listKraftNodes = (now: SurveyWith<'members'>): readonly ClusterNode[] => {
   const formerVoters = listScaledAwayVoters(now)
-  return valueOr(now.members, []).filter(
+  return now.members.value.filter(
     (node) => (isController(node) || node.roles.includes('broker')) && !formerVoters.has(node.name),
   )
 }
 
 const hasNoDisk = ({ volumes }: ClusterNode): boolean =>
-  volumes.length > 0 && volumes.every(({ state }) => valueOr(state, null) === 'gone')
+  volumes.length > 0 && volumes.every(({ state }) => isKnownAs(state, 'gone'))
 
 /** Whether kdr must mount the node's volume claims in a pod of its own to read them. */
 export const needsMount = (node: ClusterNode): boolean =>
@@ -62,17 +60,23 @@ const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal
   )
 
 /** Returns a summary of each controller's metadata log that kdr can read now, without the log's content. */
-export const readControllerCopies = async (world: ReadWorld, now: Survey): Promise<readonly NodeCopy[]> => {
+export const readControllerCopies = async (
+  world: ReadWorld,
+  now: SurveyWith<'members'>,
+): Promise<readonly NodeCopy[]> => {
   const controllers = isProjected(now) ? [] : listKraftNodes(now).filter(isController)
   const read = async (node: ClusterNode) => {
     const copy = await readOrUnknown(world, node, (signal) => world.platform.metadataLog(node.name, null, signal))
     return copy.known && { node, copy: { ...copy.value, content: null } }
   }
-  return compact(await mapConcurrently(controllers, PARALLEL_READS, read))
+  return compact(await mapConcurrently(controllers, PARALLEL_METADATA_READS, read))
 }
 
 /** Returns the controllers that are proven to have no metadata of this cluster, although their disks are not blank. */
-export const listForgetfulControllers = async (world: ReadWorld, now: Survey): Promise<readonly string[]> =>
+export const listForgetfulControllers = async (
+  world: ReadWorld,
+  now: SurveyWith<'members'>,
+): Promise<readonly string[]> =>
   (await readControllerCopies(world, now)).flatMap(({ node, copy }) =>
     hasForgottenCluster(now, copy) ? [node.name] : [],
   )
@@ -114,10 +118,10 @@ export const createCopyReader = () => {
     return { ...copy, value: summary }
   }
 
-  const readAll = (world: ReadWorld, now: Survey): Promise<readonly NodeMetadata[]> => {
+  const readAll = (world: ReadWorld, now: SurveyWith<'members'>): Promise<readonly NodeMetadata[]> => {
     const nodes = listKraftNodes(now)
     let done = 0
-    return mapConcurrently(nodes, PARALLEL_READS, async (node) => {
+    return mapConcurrently(nodes, PARALLEL_METADATA_READS, async (node) => {
       world.reportProgress({ detail: `reading ${node.name}`, measure: { done, total: nodes.length, unit: 'disks' } })
       const copy = await readCopy(world, node)
       const replicas =
@@ -140,11 +144,11 @@ export const createCopyReader = () => {
   }
 
   /** Chooses the best copy, checks it against the brokers' disks, and plans the rebuild from it. */
-  const plan = async (world: ReadWorld, now: Survey, all: readonly NodeMetadata[]) => {
+  const plan = async (world: ReadWorld, now: SurveyWith<'members'>, all: readonly NodeMetadata[]) => {
     const choice = chooseMetadataCopy(now, all)
     if (!('target' in choice)) return choice
     const full = await load(world, choice.target)
-    const { content = null, damage = null } = valueOr(full, null) ?? {}
+    const { content = null, damage = null } = valueOrSafeChoice(full, null) ?? {}
     if (!full.known || content === null || damage !== null)
       return {
         unknown: `kdr could not read the copy of ${choice.target.node.name} again: ${full.known ? damage : full.why}`,
@@ -157,7 +161,7 @@ export const createCopyReader = () => {
 
   return {
     mounted,
-    prepare: async (world: ReadWorld, now: Survey): Promise<RebuildPreparation> => {
+    prepare: async (world: ReadWorld, now: SurveyWith<'members'>): Promise<RebuildPreparation> => {
       const all = await readAll(world, now)
       const unmounted = all.flatMap(({ node, copy }) =>
         !copy.known && needsMount(node) && !mounted.has(node.name) ? [node.name] : [],
@@ -201,7 +205,7 @@ const findUnstoppableController = (controllers: readonly ClusterNode[]): StepRes
 const findMissingPermission = async (world: ReadWorld): Promise<StepResolution<never> | null> => {
   const all = await callWithin(world.clock, minutes(1), (signal) => world.platform.permissions('restore', signal))
   // Check only the permissions within the Kubernetes namespace. A rebuild needs no others.
-  const denied = all.filter(({ allowed, namespace }) => namespace !== null && valueOr(allowed, true) === false)
+  const denied = all.filter(({ allowed, namespace }) => namespace !== null && isKnownFalse(allowed))
   return denied.length === 0
     ? null
     : {
@@ -219,7 +223,7 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
       const now = await world.survey()
-      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const controllers = listKraftNodes(now).filter(isController)
       const obstacle = findUnstoppableController(controllers) ?? (await findMissingPermission(world))
       if (obstacle !== null) return obstacle
@@ -252,60 +256,17 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
     summary: ({ summary }) => summary,
   })
 
-/** Inspects the volume claims of these nodes, and reads the metadata log of those that `needsLog` selects. */
-export const mountClaims = async (
-  world: WriteWorld,
-  members: readonly string[],
-  signal: AbortSignal,
-  needsLog: (node: ClusterNode) => boolean,
-  onCopy: (name: string, copy: Known<MetadataLogCopy>) => void,
-): Promise<void> => {
-  const { mountMetadataLog } = world.change.platform
-  const nodes = listKraftNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
-  const inspections = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
-  await inspectClaimsWithFallback(world, inspections, signal)
-  await mapConcurrently(nodes.filter(needsLog), PARALLEL_READS, async (node) => {
-    const { name } = node
-    world.reportProgress({ detail: `reading ${name}` })
-    const read = (limit: AbortSignal) =>
-      mountMetadataLog?.({ name, uid: null }, limit) ?? world.platform.metadataLog(name, null, limit)
-    onCopy(name, await readOrUnknown(world, node, read))
-  })
-}
-
 /**
  * Builds the step that reads the metadata logs on the volume claims of stopped pods. The logs are not journalled, so a
  * resumed run repeats this step.
  */
 export const mountMetadataCopies = ({ mounted }: CopyReader): Step =>
-  act<{ readonly members: readonly string[] }>({
+  buildDiskInspection({
     id: 'look-at-metadata-logs',
     title: 'Read the metadata log on volume claims that no pod uses',
     why: 'A stopped controller or broker may have the newest copy.',
-    effect: 'probe',
-    aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(30), deadline: minutes(30) },
-    guards: [],
-    resolve: async (world) => {
-      const members = listNames(listKraftNodes(await world.survey()).filter(needsMount))
-      return members.length === 0
-        ? { nothing: 'kdr can read every disk without a pod of its own' }
-        : { target: { members } }
-    },
-    preview: previewInspection,
-    // If one disk cannot be read, the others are still read. Whether that disk matters is decided when kdr chooses the
-    // best copy.
-    act: (world, { members }, signal) =>
-      mountClaims(
-        world,
-        members,
-        signal,
-        () => true,
-        (name, copy) => mounted.set(name, copy),
-      ),
+    select: (now) => listKraftNodes(now).filter(needsMount),
+    // Whether an unread disk matters is decided when kdr chooses the best copy.
+    metadataLog: { isNeeded: () => true, onRead: (name, copy) => mounted.set(name, copy) },
     expect: (now) => projectPart(now, 'coordination', (view) => view),
-    done: (_, { members }) =>
-      members.every((name) => mounted.has(name))
-        ? { state: 'done', detail: `kdr has looked at the disks of ${joinTruncated(members)}` }
-        : { state: 'not-started', detail: `kdr has not read the disks of ${joinTruncated(members)}` },
   })

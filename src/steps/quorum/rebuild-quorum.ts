@@ -17,6 +17,7 @@
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
+import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
@@ -29,8 +30,9 @@ import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
-import { isKnownAs, isKnownTrue, unknown, valueOr } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -50,6 +52,7 @@ import {
   listNodesToStop,
   observeNode,
   planOperatedStart,
+  unknownNodeState,
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
@@ -85,10 +88,11 @@ const isQuorumBack = (now: Survey): boolean => {
   )
 }
 
-/** Returns the command for a backup, or null if no broker answers. */
-const findBackupCommand = ({ brokers, target }: Survey): Message | null =>
-  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
-    ? kdr('backup', 'create', '--cluster', target.cluster)
+/** Returns the command for a backup, or null if kdr has seen that no broker answers. */
+const findBackupCommand = (now: Survey): Message | null =>
+  !now.brokers.known ||
+  now.brokers.value.some(({ id, reachable }) => (reachable.known ? reachable.value : !isOutOfService(now, id)))
+    ? kdr('backup', 'create', '--cluster', now.target.cluster)
     : null
 
 const offerBackup = (command: Message | null): readonly Message[] =>
@@ -136,7 +140,7 @@ const MAX_STOP_ROUNDS = 3
 export const stopNodes = async (world: WriteWorld, { members }: NodesTarget, signal: AbortSignal): Promise<void> => {
   const { platform } = world.change
   const first = await world.survey(QUORUM_ASPECTS)
-  const leaderId = valueOr(getKraftView(first)?.leaderId ?? asProjected(null), null)
+  const leaderId = valueOrSafeChoice(getKraftView(first)?.leaderId ?? asProjected(null), null)
   const followers = members.filter((name) => {
     const node = findNodeByName(first, name)
     return leaderId === null || node === undefined || !isKnownAs(node.id, leaderId)
@@ -191,6 +195,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
     guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), intactQuorumGuard()],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       if (isQuorumBack(now)) return QUORUM_IS_BACK
       const planned = compared.value().members
       const sets = listNames(findScaledSets(now, planned))
@@ -310,7 +315,7 @@ const projectInstalled = (now: Survey, { members }: NodesTarget): Survey => {
     // A quorum that has lost the cluster's metadata lists no partitions. Do not predict the same for the rebuilt
     // quorum.
     partitions:
-      valueOr(now.partitions, null)?.size === 0
+      now.partitions.known && now.partitions.value.size === 0
         ? unknown('the quorum is not back yet', PROJECTED_SOURCE)
         : now.partitions,
   }
@@ -344,6 +349,7 @@ const installBestCopy = (reader: CopyReader, compared: Decision<CopyComparison>)
     guards: [noToolManagesStatefulSetGuard(), intactQuorumGuard(), nodesStoppedGuard],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       if (isQuorumBack(now)) return QUORUM_IS_BACK
       const { all, unmounted, result } = await reader.prepare(world, now)
       const backup = findBackupCommand(now)
@@ -399,6 +405,9 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
     : { state: 'under-way', detail: 'no majority has a leader yet' }
 }
 
+const findUnseenController = (now: SurveyWith<'members'>) =>
+  listKraftNodes(now).find((node) => isController(node) && !node.state.known)
+
 const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
   /** The brokers on the nodes that start. kdr must read their disks again after that. */
   let brokers: readonly number[] = []
@@ -415,6 +424,9 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     raiseEffect: ({ unpause }) => (unpause.length > 0 ? 'change' : 'restart'),
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+      const unseen = findUnseenController(now)
+      if (unseen !== undefined) return unknownNodeState(unseen.name)
       const stopped = listKraftNodes(now).filter((node) => isController(node) && isKnownAs(node.state, 'stopped'))
       const members = listNames(stopped).toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
       if (members.length === 0) return { nothing: 'every controller runs' }
@@ -436,7 +448,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     preview: ({ members, unpause }, commands) => ({
       sentence: `start ${joinTruncated(members)}`,
       changes: [...unpause, 'the controllers elect a leader, and running brokers follow it'],
-      commands: unique(members.map((name) => commands.start(name))),
+      commands: unique(members.map((name, at) => commands.start(name, members.slice(0, at)))),
     }),
     act: async (world, { members }, signal) => {
       disks.expire(brokers)

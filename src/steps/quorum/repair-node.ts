@@ -11,7 +11,7 @@ import { type RunbookPart, type Step, type StepProgress, type StepResolution, wa
 import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import {
   listCoStartedPods,
@@ -22,19 +22,24 @@ import {
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/address-swap.ts'
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { listEmptyServersAhead } from '../../judgement/quorum/pod-order.ts'
 import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
 import {
   formatQuorumName,
   getQuorumStatus,
+  hasKnownQuorum,
   isQuorumNodeBack,
   isSilentController,
+  QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
-import { advise, kdrNext } from '../../model/advice.ts'
-import { valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import { advise, kdr, kdrNext } from '../../model/advice.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import type { ClusterNode } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
+import { formatKubectl, GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { isProjected, projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { getLastLogSignal } from '../brokers/start.ts'
@@ -44,6 +49,7 @@ import {
   buildStartStep,
   buildStopStep,
   getNodeState,
+  getNodeStatefulSet,
   isAutoRestarting,
   type NodeTarget,
   type OperatedStart,
@@ -54,7 +60,7 @@ import {
   withNodeStopped,
 } from '../nodes.ts'
 import { createRejoinWait, retryWhileUnknown } from '../polling.ts'
-import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
 import { findVoters } from './votes.ts'
 
@@ -62,14 +68,15 @@ export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }
 
 interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly disk: 'intact' | 'unknown' | 'blank'
-  /** Other nodes that the platform necessarily starts before this one. */
+  /** Other nodes that the platform necessarily starts with this one. */
   readonly besides: readonly string[]
   /** What else the start needs if the node has a Kubernetes operator or a lost volume, and otherwise null. */
   readonly operated: OperatedStart | null
 }
 
+/** Returns undefined if the node has no vote, or the quorum could not be read. Its disk then counts as unknown. */
 export const findQuorumNode = (now: Survey, name: string) =>
-  valueOr(getQuorumStatus(now), null)?.members.find((node) => node.name === name)
+  valueOrSafeChoice(getQuorumStatus(now), null)?.members.find((node) => node.name === name)
 
 export const toQuorumNodeTarget = (
   now: Survey,
@@ -154,7 +161,7 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
     return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
   if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
-    const exit = valueOr(observed.node.lastExit, null)
+    const exit = valueForDisplay(observed.node.lastExit, null)
     const line = getLastLogSignal(observed.node)
     const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}${line === undefined ? '' : `: ${line}`}`
     return { state: 'not-started', detail: text, fatalReason: text }
@@ -198,8 +205,8 @@ const isUnformatted = ({ volumes }: ClusterNode): boolean =>
  * formatted as for a static one. Kafka then suggests --standalone, with which the controller would start a quorum of
  * its own.
  */
-const isDynamicQuorum = (now: Survey): boolean => {
-  const files = filterNodesByRole(now.members, 'controller').flatMap(({ configured }) =>
+const isDynamicQuorum = (now: SurveyWith<'members'>): boolean => {
+  const files = listNodesWithRole(now, 'controller').flatMap(({ configured }) =>
     configured?.known === true ? [configured.value] : [],
   )
   if (files.length > 0) return files.every((file) => file['controller.quorum.voters'] === undefined)
@@ -217,6 +224,36 @@ const describeDeferredStart = (now: Survey, node: string): string =>
     ? `the disk of ${node} is still full: the other nodes start without it`
     : `${node} lacks records of other brokers: it starts once the others have a quorum`
 
+/** Refuses the start of a ZooKeeper server if the disks call for another repair than the one under way. */
+const findEnsembleObstacle = (
+  now: SurveyWith<'members'>,
+  { failedQuorum }: QuorumStepInputs,
+  node: ClusterNode,
+  commands: PlatformCommands,
+): StepResolution<never> | null => {
+  const quorum = getQuorumStatus(now)
+  if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
+
+  const { case: planned, broken } = failedQuorum.value()
+  const empty = quorum.value.members.filter(({ disk }) => disk === 'blank')
+  const wasGuessed = planned === QUORUM_CASES.majorityHasData && broken.some(({ disk }) => disk === 'unknown')
+  if (wasGuessed && quorum.value.hasQuorum !== true && empty.length >= quorum.value.majority)
+    return {
+      blocked: `the disks of ${joinTruncatedNames(empty)} are empty, which kdr could not see when it planned this repair`,
+      hint: advise`start a new run, which first saves the data that is left: ${kdr('recover', 'zookeeper')}`,
+    }
+
+  const ahead = listEmptyServersAhead(now, quorum.value, node.name)
+  const statefulSet = getNodeStatefulSet(node)
+  if (ahead.length === 0 || statefulSet === null) return null
+  const scaleDown = formatKubectl(commands, `scale statefulset ${shellQuote(statefulSet.name)} --replicas=0`)
+  const retain = statefulSet.deletesClaims.whenScaled ? 'set its whenScaled policy to Retain, ' : ''
+  return {
+    blocked: `${node.name} has the latest data, but StatefulSet ${statefulSet.name} would start the empty ${joinTruncated(ahead)} before it`,
+    hint: advise`${retain}stop the other servers with ${scaleDown}, then run ${kdr('recover', 'zookeeper')}`,
+  }
+}
+
 /** Decides whether kdr starts the node now. It refuses a controller whose empty disk must be formatted first. */
 const resolveNodeStart = (
   now: Survey,
@@ -228,12 +265,15 @@ const resolveNodeStart = (
   if (repair !== null) return { blocked: repair.because, hint: formatManualRepair(repair) }
 
   const observed = observeNode(now, member)
-  if (observed === null) return unknownNodeState(member)
+  if (!hasFacts(now, 'members') || observed === null) return unknownNodeState(member)
   if (observed.state !== 'stopped' && !needsNewPod(now, observed.node))
     return { nothing: `${member} is ${observed.state}` }
   if (isAutoRestarting(observed.node)) return { nothing: `the platform is starting ${member}` }
   if (listScaledAwayVoters(now).has(member)) return { nothing: describeVotelessNode(member) }
   if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(now, member) }
+
+  const obstacle = findEnsembleObstacle(now, inputs, observed.node, commands)
+  if (obstacle !== null) return obstacle
 
   const target = toQuorumNodeTarget(now, inputs, null)
   const needsFormat = failedQuorum.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
@@ -244,7 +284,7 @@ const resolveNodeStart = (
 
   // Print the format command only if the start on an empty disk would be safe.
   const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target))
-  if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.hasQuorum !== true)
+  if (refusal !== undefined || !hasKnownQuorum(now))
     return {
       blocked:
         refusal?.because ??
@@ -301,7 +341,9 @@ export const startQuorumNode = (
       ) {
         // kdr could not read this node's disk, as happens on Kubernetes without a pod. If a controller that kdr can
         // read lacks the cluster's metadata, this one may lack it too.
-        const forgetful = await listForgetfulControllers(world, await world.survey(QUORUM_ASPECTS))
+        const now = await world.survey(QUORUM_ASPECTS)
+        if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+        const forgetful = await listForgetfulControllers(world, now)
         if (forgetful.length > 0)
           return {
             blocked: `${joinTruncated(forgetful)} has no metadata of this cluster, and ${inputs.member} may have none either`,
@@ -331,9 +373,13 @@ export const startQuorumNode = (
         disk === 'blank' && `${member} has no data and copies everything from the other nodes`,
         besides.length > 0 &&
           operated === null &&
-          `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
+          `${besides.join(', ')} starts too: a StatefulSet cannot leave out an ordinal`,
       ]),
     }),
+    listStartedBefore: () => {
+      const order = sortNodesForStart(inputs, listNames(inputs.failedQuorum.valueOrNull()?.broken ?? []))
+      return order.slice(0, Math.max(0, order.indexOf(inputs.member)))
+    },
     acceptLoss: inputs.disks.acceptLoss,
     onStart: () => {
       tried = true
@@ -380,7 +426,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
     done: (now) => {
       const progress = checkNodeStarted(now, inputs)
       const node = findNodeByName(now, member)
-      const isDamaged = node !== undefined && findLoggedDamage(now, valueOr(node.signals, [])) !== null
+      const isDamaged = node?.signals.known === true && findLoggedDamage(now, node.signals.value) !== null
       return isFirstStart && isDamaged && progress.fatalReason !== undefined
         ? { state: 'done', detail: advise`${progress.fatalReason}: kdr checks its files once the others run` }
         : progress
@@ -419,7 +465,8 @@ const isStuck = (now: Survey, node: ClusterNode): boolean => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.hasQuorum !== true || getNodeState(node) !== 'running') return false
 
-  const startedAt = valueOr(node.startedAt, null)
+  // A node whose start time is unknown may still be starting, and is not stopped.
+  const startedAt = valueOrSafeChoice(node.startedAt, null)
   const isStarting = startedAt === null || now.takenAt - startedAt < BROKER_STARTUP_MS
   return (
     !isStarting &&
@@ -453,6 +500,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
         (now): StepResolution<QuorumNodeTarget> => {
           const observed = observeNode(now, name)
           if (observed === null) return unknownNodeState(name)
+          if (observed.state === 'running' && !hasFacts(now, 'coordination')) return explainUnread(now, 'coordination')
           return isStuck(now, observed.node)
             ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
             : { nothing: `${name} is ${observed.state}` }

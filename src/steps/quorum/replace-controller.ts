@@ -4,9 +4,11 @@
 import { act, type Step } from '../../engine/step.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import { minutes, seconds } from '../../units.ts'
+import type { QuorumStepInputs } from './failed-quorum.ts'
 
 interface StalledController {
   /** A value that changes with each election of a controller, and so identifies the stalled one. */
@@ -15,7 +17,9 @@ interface StalledController {
   readonly path: string
 }
 
-export const replaceStalledController = (): Step =>
+const describeUnreadStall = (why: string): string => `kdr cannot tell whether the controller acts: ${why}`
+
+export const replaceStalledController = ({ failedQuorum }: QuorumStepInputs): Step =>
   act<StalledController>({
     id: 'replace-controller',
     title: 'Make the brokers elect a controller that acts',
@@ -26,7 +30,12 @@ export const replaceStalledController = (): Step =>
     budget: { expected: seconds(5), deadline: minutes(2), scalesWithCluster: true },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
-      const view = getZooKeeperView(await world.survey())
+      const now = await world.survey()
+      if (!hasFacts(now, 'coordination')) return explainUnread(now, 'coordination')
+      const view = getZooKeeperView(now)
+      // After a repair of the quorum, the controller's broker may be down. That must not delay its start.
+      if (view?.stallUnread !== undefined && failedQuorum.value().broken.length === 0)
+        return { unknown: describeUnreadStall(view.stallUnread) }
       return view?.stalled === undefined
         ? { nothing: 'kdr sees no controller that has stopped acting' }
         : { target: { election: view.stalled.election, path: `${view.chroot ?? ''}${CONTROLLER_ZNODE}` } }
@@ -49,8 +58,9 @@ export const replaceStalledController = (): Step =>
     done: (now, { election }) => {
       const view = getZooKeeperView(now)
       if (view?.controller.known !== true) return { state: 'unknown', detail: 'the controller could not be read' }
+      if (view.stallUnread !== undefined) return { state: 'unknown', detail: describeUnreadStall(view.stallUnread) }
       if (view.stalled?.election === election) return { state: 'not-started', detail: view.stalled.because }
-      const controller = valueOr(view.controller, null)
+      const controller = view.controller.value
       // The step is done once there is a controller. The verification at the end of the run shows whether it works.
       return controller === null
         ? { state: 'under-way', detail: 'the brokers have not elected a controller yet' }

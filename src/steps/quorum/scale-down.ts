@@ -3,19 +3,23 @@
 // the nodes one by one, which scales the StatefulSets up again.
 //
 // A survey is one reading of the cluster's state.
+
+import { doneWith } from '../../engine/step/facts.ts'
 import { act, type Decision, type Step, type StepResolution } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { known, unknown } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
-import { inspectVolumeClaims, previewInspection } from '../brokers/inspect-disks.ts'
+import { minutes } from '../../units.ts'
+import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting, listNodesToStop, observeNode, unknownNodeState } from '../nodes.ts'
 import { resolveFromQuorumSurvey } from './failed-quorum.ts'
 import {
@@ -48,7 +52,11 @@ const describeUnreadableDisk = (now: Survey): string | null => {
 
 const resolveScaleDown = (now: Survey, { sets: plannedSets }: ClusterStopPlan): StepResolution<ScaleDownTarget> => {
   if (plannedSets.length === 0) return { nothing: 'no StatefulSet runs these nodes' }
-  if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+  const unowned = now.members.value.find(
+    ({ name, workload }) => !workload.known && plannedSets.some((set) => set.members.includes(name)),
+  )
+  if (unowned !== undefined) return { unknown: `the StatefulSet of ${unowned.name} could not be read` }
   const members = plannedSets.flatMap(({ name }) => listStatefulSetNodes(now, name)).map(({ name }) => name)
   const unreadable = members.find((name) => observeNode(now, name) === null)
   if (unreadable !== undefined) return unknownNodeState(unreadable)
@@ -139,13 +147,10 @@ export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step
         await platform.stop(pod, SHORT_GRACE_STOP_OPTIONS, signal).catch(onCode(undefined, 'member-changed'))
     },
     expect: (now, { members }) => {
-      const brokers = valueOr(now.brokers, []).flatMap(({ id, member }) =>
-        member.known && members.includes(member.value) ? [id] : [],
-      )
+      const brokers = listBrokersOnNodes(now, members)
       return brokers.reduce(projectBrokerDown, withNodesChanged(now, members, projectScaledDown))
     },
-    done: (now, { sets, members }) => {
-      if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
+    done: doneWith(['members'], (now, { sets, members }) => {
       const notScaled = sets
         .filter(({ name }) => findNamedStatefulSet(now, name)?.replicas !== 0)
         .map(({ name }) => name)
@@ -155,12 +160,12 @@ export const scaleDownStatefulSets = (stopPlan: Decision<ClusterStopPlan>): Step
       if (left.length === 0) return { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
       const measure = { done: members.length - left.length, total: members.length, unit: 'members' }
       return { state: 'under-way', detail: `${joinTruncated(left)} still runs`, measure }
-    },
+    }),
   })
 
 /** Whether kdr must mount the node's disks to read them. A node that is about to start needs its disks itself. */
-const needsInspection = (node: ClusterNode | undefined): node is ClusterNode =>
-  node !== undefined && hasUninspectedDisks(node) && !isAutoRestarting(node) && isBrokerOrZooKeeper(node)
+const needsInspection = (node: ClusterNode): boolean =>
+  hasUninspectedDisks(node) && !isAutoRestarting(node) && isBrokerOrZooKeeper(node)
 
 /** Predicts for a dry run what the inspection finds: brokers have their data, and ZooKeeper's disks are empty. */
 const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode> => ({
@@ -174,37 +179,14 @@ const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode>
  * Builds the step that reads the disks of the stopped nodes. Its result is not journalled, so a resumed run repeats it.
  */
 export const inspectStoppedDisks = (stopPlan: Decision<ClusterStopPlan>): Step =>
-  act<{ readonly members: readonly string[] }>({
+  buildDiskInspection({
     id: 'look-at-stopped',
     title: 'Look at the volume claims that no pod uses now',
     why:
       'kdr mounts each volume claim read-only. ' +
       'It reads which node the disk belongs to, its log end offsets, and whether ZooKeeper data is left.',
-    effect: 'probe',
-    aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(30), deadline: minutes(30) },
-    guards: [],
-    resolve: async (world) => {
-      if (stopPlan.value().sets.length === 0) return { nothing: 'kdr can read every disk without a pod of its own' }
-      const { members } = await world.survey()
-      if (!members.known) return { unknown: `the platform could not be read: ${members.why}` }
-      const names = members.value.filter(needsInspection).map(({ name }) => name)
-      return names.length === 0 ? { nothing: 'kdr has already seen every disk' } : { target: { members: names } }
-    },
-    preview: previewInspection,
-    act: async (world, { members }, signal) => {
-      const now = await world.survey(['members'])
-      const uninspected = members.map((name) => findNodeByName(now, name)).filter(needsInspection)
-      const nodes = uninspected.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
-      await inspectVolumeClaims(world, nodes, signal, (_, error) => {
-        throw error
-      })
-    },
-    expect: (now, { members }) => withNodesChanged(now, members, projectInspected),
-    done: (now, { members }) => {
-      if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
-      const left = members.filter((name) => needsInspection(findNodeByName(now, name)))
-      if (left.length === 0) return { state: 'done', detail: `kdr has seen the disks of ${joinTruncated(members)}` }
-      return { state: 'not-started', detail: `kdr has not seen the disks of ${joinTruncated(left)}` }
-    },
+    applies: () => stopPlan.value().sets.length > 0,
+    select: ({ members }) => members.value.filter(needsInspection),
+    requires: 'everything',
+    expect: (now, members) => withNodesChanged(now, members, projectInspected),
   })

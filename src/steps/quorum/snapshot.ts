@@ -8,6 +8,7 @@ import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
+import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { findClusterMismatch, findForeignDisk } from '../../judgement/quorum/identity.ts'
 import {
   buildOrdinalConstraint,
@@ -20,6 +21,7 @@ import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import {
   findKafkaChroots,
   replayZooKeeperFiles,
@@ -27,7 +29,7 @@ import {
   type ZooKeeperFile,
 } from '../../model/formats/zookeeper-data.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../../model/guards.ts'
-import { known, valueOr } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -167,8 +169,8 @@ const formatReplicaLine = (
  */
 const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) => {
   const now = await world.survey()
+  if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
   const { brokers } = now
-  if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
 
   const missing = expected.filter((id) => !brokers.value.some((broker) => broker.id === id))
   if (missing.length > 0) return { unknown: `kdr cannot see which disk belongs to ${nameBrokers(missing)}` }
@@ -179,6 +181,9 @@ const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) =>
     const listed = await callWithin(world.clock, DISK_READ_TIMEOUT_MS, (signal) =>
       world.platform.replicas(member.value, signal),
     )
+    const unread = describeUnreadReplicas(listed)
+    if (unread !== null)
+      throw new KdrError(`on ${member.value}, kdr cannot read ${unread}`, { code: 'data-unreachable' })
     const found = listed.filter((replica) => replica.missing !== true)
     disks.set(id, found)
     lines.push(...found.map((replica) => formatReplicaLine(id, replica)))
@@ -298,7 +303,7 @@ const allDisksBlankGuard: Guard<unknown> = defineGuard({
 })
 
 const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown' => {
-  const states = listNodeVolumes(now, name).map(({ state }) => valueOr(state, 'unknown'))
+  const states = listNodeVolumes(now, name).map(({ state }) => (state.known ? state.value : 'unknown'))
   if (states.length === 0 || states.includes('unknown')) return 'unknown'
   return states.every((state) => state === 'intact') ? 'intact' : 'blank'
 }
@@ -321,7 +326,7 @@ export const installZkSnapshot = (
       'A majority of empty nodes would elect one of them, and the snapshot would be lost.',
     effect: 'change',
     aspects: ['members', 'coordination'],
-    budget: { expected: seconds(10), deadline: minutes(10) },
+    budget: { expected: seconds(10), deadline: minutes(15) },
     guards: [noToolManagesNodeGuard(), allNodesStoppedGuard, allDisksBlankGuard],
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {

@@ -19,9 +19,11 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { kdr } from '../../model/advice.ts'
+import type { SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown } from '../../survey/projection.ts'
@@ -67,7 +69,8 @@ export const resolveRunningNode = (now: Survey, name: string): StepResolution<No
  * already installed, and a resumed run must not stop the nodes that were started since.
  */
 export const findStopSkipReason = (now: Survey): string | null => {
-  const intact = valueOr(getQuorumStatus(now), null)?.members.find(({ disk }) => disk === 'intact')
+  // While the quorum is unknown, `quorumLostGuard` refuses the stop.
+  const intact = valueOrSafeChoice(getQuorumStatus(now), null)?.members.find(({ disk }) => disk === 'intact')
   return intact === undefined ? null : `${intact.name} has data: the snapshot is in place`
 }
 
@@ -85,10 +88,10 @@ const findUnstoppableNode = (nodes: readonly ClusterNode[]): string | null =>
     (node) => isBrokerOrZooKeeper(node) && node.restartPolicy === 'always' && getNodeStatefulSet(node) === null,
   )?.name ?? null
 
-export const listStatefulSetNodes = ({ members }: Survey, name: string): readonly ClusterNode[] =>
-  valueOr(members, []).filter((node) => getNodeStatefulSet(node)?.name === name)
+export const listStatefulSetNodes = ({ members }: SurveyWith<'members'>, name: string): readonly ClusterNode[] =>
+  members.value.filter((node) => getNodeStatefulSet(node)?.name === name)
 
-export const findNamedStatefulSet = (now: Survey, name: string): NodeWorkload | null =>
+export const findNamedStatefulSet = (now: SurveyWith<'members'>, name: string): NodeWorkload | null =>
   getNodeStatefulSet(listStatefulSetNodes(now, name)[0])
 
 /** Returns the StatefulSets of the brokers, and then those of ZooKeeper. */
@@ -129,10 +132,7 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
           : `${member} has no data that could be lost`,
       ],
     }),
-    expect: (stopped, { member }) => {
-      const broker = valueOr(stopped.brokers, []).find((each) => isKnownAs(each.member, member))
-      return broker === undefined ? stopped : projectBrokerDown(stopped, broker.id)
-    },
+    expect: (stopped, { member }) => listBrokersOnNodes(stopped, [member]).reduce(projectBrokerDown, stopped),
   })
 
 export const stopEmptyZooKeepers = ({ failedQuorum }: QuorumStepInputs): RunbookPart =>

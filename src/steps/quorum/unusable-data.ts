@@ -23,12 +23,13 @@ import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
-import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { findLoggedDamage } from '../../judgement/survey-views.ts'
+import { getQuorumStatus, hasKnownQuorum } from '../../judgement/quorum/status.ts'
+import { findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
-import { filterNodesByRole, type LogSignal, wasKilled } from '../../model/node.ts'
+import { isKnownAs, known, unknown, valueForDisplay } from '../../model/known.ts'
+import { type LogSignal, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -109,11 +110,10 @@ const ELECTION_TIMEOUT_MS = seconds(60)
 
 /** Whether the quorum has a leader, or too few nodes run to elect one. */
 const isElectionOver = (now: Survey): boolean => {
-  const quorum = valueOr(getQuorumStatus(now), null)
-  return (
-    quorum !== null &&
-    (quorum.hasQuorum === true || quorum.members.filter(({ state }) => state === 'running').length < quorum.majority)
-  )
+  const status = getQuorumStatus(now)
+  if (!status.known) return false
+  const { hasQuorum, members, majority } = status.value
+  return hasQuorum === true || members.filter(({ state }) => state === 'running').length < majority
 }
 
 /**
@@ -121,10 +121,11 @@ const isElectionOver = (now: Survey): boolean => {
  * servers have damaged data too.
  */
 const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution<never> => {
+  if (!hasFacts(now, 'members')) return { blocked, hint: kdr('diagnose') }
   const missing = findMissingSnapshots(now)
   if (missing !== null) return { blocked: missing.because, hint: missing.advice }
-  const servers = filterNodesByRole(now.members, 'zookeeper')
-  const damaged = servers.filter(({ signals }) => findLoggedDamage(now, valueOr(signals, [])) !== null)
+  const servers = listNodesWithRole(now, 'zookeeper')
+  const damaged = servers.filter(({ signals }) => findLoggedDamage(now, valueForDisplay(signals, [])) !== null)
   const repair =
     servers.length - damaged.length >= countMajority(servers.length)
       ? 'bring back another node of the quorum first, then resume'
@@ -160,7 +161,8 @@ const resolveExitCause = async (
   }
   if (exitSignal === null) return unexplained
   // A string is the reason why the log could not be read.
-  if (typeof exitSignal === 'string') return { ...unexplained, blocked: `${unexplained.blocked}: ${exitSignal}` }
+  if (typeof exitSignal === 'string')
+    return { ...unexplained, blocked: `${member} exits at every start, and kdr could not read its log: ${exitSignal}` }
 
   const line = exitSignal.line.trim()
   if (nodeInputs.failedQuorum.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data')
@@ -207,7 +209,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
       'The leader sends all data again to a node without data.',
     effect: 'change',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5), deadline: minutes(15) },
     guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
     resolve: async (world) =>
       wasRepaired() ? { nothing: 'its damaged files were moved aside' } : resolveExitCause(world, nodeInputs),
@@ -221,7 +223,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
       const quorumNode = findQuorumNode(now, member)
-      if (quorumNode === undefined || quorumNode.disk === 'unknown')
+      if (quorumNode === undefined || quorumNode.disk === 'unknown' || quorumNode.state === 'unknown')
         return { state: 'unknown', detail: `the disk of ${member} was not seen` }
       return quorumNode.disk === 'blank' || quorumNode.state !== 'stopped'
         ? { state: 'done', detail: `the old version-2 of ${member} is kept next to the new one` }
@@ -236,10 +238,12 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
 const isLateNode = ({ disks }: QuorumStepInputs, node: string): boolean => disks.lateNodes().includes(node)
 
 /** Whether the node is stopped although it should run, and its platform is not about to start it. */
-const hasExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
+const mayHaveExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
   const observed = observeNode(now, inputs.member)
+  // The tasks of the repair look again at a node that could not be read.
+  if (observed === null) return true
   return (
-    observed?.state === 'stopped' &&
+    observed.state === 'stopped' &&
     !isAutoRestarting(observed.node) &&
     !listScaledAwayVoters(now).has(inputs.member) &&
     !startsLaterAsBroker(now, inputs)
@@ -253,9 +257,9 @@ const isCrashingController = (now: Survey, member: string): boolean => {
     node !== undefined &&
     node.restartPolicy !== 'never' &&
     node.roles.includes('controller') &&
-    valueOr(node.restarts, 0) > 0 &&
+    !isKnownAs(node.restarts, 0) &&
     findQuorumNode(now, member)?.serves === false &&
-    (node.restartPolicy === 'crashes' || valueOr(getQuorumStatus(now), null)?.hasQuorum === true)
+    (node.restartPolicy === 'crashes' || hasKnownQuorum(now))
   )
 }
 
@@ -282,7 +286,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     readsSurvey: true,
     items: (now) =>
       listFailedNodesWithData(inputs.failedQuorum.valueOrNull())
-        .filter((member) => hasExited(now, { ...inputs, member }) || isCrashingController(now, member))
+        .filter((member) => mayHaveExited(now, { ...inputs, member }) || isCrashingController(now, member))
         .sort((a, b) => Number(isLateNode(inputs, b)) - Number(isLateNode(inputs, a)))
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
   })
@@ -322,8 +326,8 @@ const nodeStoppedGuard: Guard<NodeTarget> = defineGuard({
 
 /** Returns the survey after a foreign node has stopped, in which the ensemble has no quorum and no cluster id. */
 const withEnsembleDown = (now: Survey): Survey => {
-  const view = valueOr(now.coordination, null)
-  if (view?.kind !== 'zookeeper') return now
+  const view = getZooKeeperView(now)
+  if (view === null) return now
   const lostParts = { quorum: known(false, 'projected'), clusterId: unknown('no ZooKeeper runs', 'projected') }
   return { ...now, coordination: known({ ...view, ...lostParts }, 'projected') }
 }
@@ -360,7 +364,7 @@ const moveForeignDataAside = (name: string): Step =>
     why: 'A ZooKeeper node that keeps this data could become leader. The nodes with the copy would then lose the copy.',
     effect: 'delete',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5), deadline: minutes(15) },
     guards: [noToolManagesNodeGuard(), foreignEnsembleGuard, nodeStoppedGuard],
     challenge: ({ member }) => member,
     resolve: (world) =>

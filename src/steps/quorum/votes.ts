@@ -16,9 +16,10 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgemen
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { getKraftView } from '../../judgement/survey-views.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
-import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isKnownAs } from '../../model/known.ts'
 import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { retry } from '../../ports/retry.ts'
@@ -36,9 +37,9 @@ interface VoteTransfer {
 }
 
 /** Returns the voters and observers of a KRaft quorum, or null if there is none or its voters could not be read. */
-export const findVoters = ({ coordination }: Survey) => {
-  const view = valueOr(coordination, null)
-  if (view?.kind !== 'kraft' || !view.voters.known) return null
+export const findVoters = (now: Survey) => {
+  const view = getKraftView(now)
+  if (view === null || !view.voters.known) return null
   return {
     voters: view.voters.value,
     observers: view.observers ?? [],
@@ -64,7 +65,9 @@ const NO_QUORUM_YET = { unknown: 'kdr reads the votes once there is a quorum' }
 
 const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly VoteTransfer[] }> => {
   const quorum = getQuorumStatus(now)
-  if (!quorum.known || quorum.value.hasQuorum !== true) return NO_QUORUM_YET
+  if (!quorum.known) return { unknown: `the quorum could not be read: ${quorum.why}` }
+  if (quorum.value.hasQuorum !== true) return NO_QUORUM_YET
+  if (findVoters(now) === null) return { unknown: 'the voters could not be read' }
   const voteless = quorum.value.members.flatMap(({ name, voteless: without }) => (without === true ? [name] : []))
   if (voteless.length === 0) return { nothing: 'every controller votes with its current disk' }
   const votes = voteless.flatMap((name) => findVoteTransfer(now, name) ?? [])

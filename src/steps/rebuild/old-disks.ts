@@ -6,7 +6,7 @@
 import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { compact, joinTruncated } from '../../collections.ts'
-import { act, type Guard, inspect, perform, type Step, type StepResolution } from '../../engine/step.ts'
+import { act, type Guard, inspect, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -23,6 +23,7 @@ import {
   type DeclaredLosses,
   listDataNodes,
 } from '../../judgement/loss/complete-loss.ts'
+import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { buildOwnKeptDir } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
@@ -33,11 +34,11 @@ import type { Survey } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { asProjected, PROJECTED_SOURCE, projectDisksInspected } from '../../survey/projection.ts'
+import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, seconds } from '../../units.ts'
-import { inspectClaimsWithFallback, previewInspection } from '../brokers/inspect-disks.ts'
 import { readNewestBackup } from '../checks/newest-backup.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
+import { buildDiskInspection } from '../disks/inspection.ts'
 import { listNodesToStop, listNodeVolumes, withVolumesChanged } from '../nodes.ts'
 import { findTargetExtent } from '../restore/context.ts'
 
@@ -95,6 +96,8 @@ const compareDisks = async (
     const replicas = await mapConcurrently(listNodesWithData(now).filter(isBroker), PARALLEL_LISTINGS, ({ name }) =>
       callWithin(clock, LISTING_TIMEOUT_MS, (signal) => platform.replicas(name, signal)),
     )
+    const unread = describeUnreadReplicas(replicas.flat())
+    if (unread !== null) return unknown(`kdr cannot read ${unread}`, 'disks')
     return known(compareWithBackup(backup, replicas.flat()), 'disks')
   } catch (error) {
     return unknown(errorMessage(error), 'disks')
@@ -226,37 +229,14 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
 
 /** Builds the step that mounts the volume claims of stopped nodes read-only, so that kdr can see what is on them. */
 export const inspectLeftClaims = (): Step =>
-  perform<{ readonly members: readonly string[] }>({
+  buildDiskInspection({
     id: 'look-at-left-claims',
     title: 'Look at the volume claims that are left',
     why: 'They may have every record, or be older than the backup. kdr mounts each one read-only.',
-    effect: 'probe',
-    aspects: ['members'],
-    guards: [],
-    budget: { expected: seconds(30), deadline: minutes(30) },
-    resolve: async (world) => {
-      const now = await world.survey()
-      const members = listNames(listDataNodes(now).filter((node) => hasUninspectedDisks(node) && !node.operator))
-      return members.length === 0 || listUnstoppedNodes(now).length > 0
-        ? { nothing: 'kdr needs to mount no volume claim' }
-        : { target: { members } }
-    },
-    preview: previewInspection,
-    act: async (world, { members }, signal) => {
-      const nodes = listDataNodes(await world.survey(['members'])).filter(({ name }) => members.includes(name))
-      const failures = new Map<string, string>()
-      await inspectClaimsWithFallback(
-        world,
-        nodes.map((node) => ({ name: node.name, replicas: isBroker(node) })),
-        signal,
-        failures,
-      )
-      return [`read the disks of ${nodes.length - failures.size} of ${nodes.length} nodes`, ...failures.values()].join(
-        '; ',
-      )
-    },
-    expect: (now, { members }) => projectDisksInspected(now, members),
-    summary: (text) => text,
+    select: (now) =>
+      listUnstoppedNodes(now).length > 0
+        ? []
+        : listDataNodes(now).filter((node) => hasUninspectedDisks(node) && !node.operator),
   })
 
 interface SetAsideTarget {

@@ -53,7 +53,7 @@ describe('the kubectl commands that kdr prints', () => {
 
   it('starts a node by scaling up its StatefulSet if that is scaled down, and otherwise by deleting its pod', () => {
     const commands = kubectl({
-      'kafka-2': typed({ scale: { kind: 'statefulset', name: 'kafka', replicas: 3, first: null } }),
+      'kafka-2': typed({ scale: { kind: 'statefulset', name: 'kafka', replicas: 3, first: 0, currentFirst: 0 } }),
       'kafka-1': typed(),
     })
     expect(commands.start('kafka-2')).toBe('kubectl -n kafka scale statefulset kafka --replicas=3')

@@ -121,10 +121,10 @@ describe('the diagnosis of a cluster that was scaled to 0', () => {
 })
 
 describe('the other pods that start when kdr scales a StatefulSet up for one pod', () => {
-  it('are none if the wanted pod is a broker and the StatefulSet has 0 replicas, but all lower ordinals if it is a ZooKeeper server', () => {
-    expect(extendOrdinalRange(SET, { name: 'kafka-2', roles: ['broker'] })).toEqual({ first: 2, replicas: 1 })
-    expect(extendOrdinalRange(SET, { name: 'zookeeper-2', roles: ['zookeeper'] })).toEqual({ first: 0, replicas: 3 })
-    expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({
+  it('are none if the StatefulSet has 0 replicas, and otherwise those in between', () => {
+    expect(extendOrdinalRange(SET, { name: 'kafka-2' })).toEqual({ first: 2, replicas: 1 })
+    expect(extendOrdinalRange(SET, { name: 'zookeeper-2' })).toEqual({ first: 2, replicas: 1 })
+    expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0' })).toEqual({
       first: 0,
       replicas: 3,
     })
@@ -138,7 +138,7 @@ describe('the other pods that start when kdr scales a StatefulSet up for one pod
         const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), restartPolicy: 'never' }))
         const made = (range: { first: number; replicas: number }, at: number) =>
           at >= range.first && at < range.first + range.replicas
-        const after = extendOrdinalRange(set, { name: `kafka-${wanted}`, roles: ['broker'] })
+        const after = extendOrdinalRange(set, { name: `kafka-${wanted}` })
         const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), restartPolicy: 'never' }), all).map(
           ({ name }) => name,
         )

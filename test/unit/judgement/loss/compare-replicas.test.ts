@@ -310,3 +310,22 @@ it("kdr takes a replica's last leader epoch from its disk, in preference to the 
   const { logs } = applyDiskEpochs(now, makeReplicaFacts([makeReplicaLog(9), makeReplicaLog(7), null]))
   expect(logs.known && logs.value.get('orders-0')?.local.map(({ epoch }) => epoch)).toEqual([4, 2, 2])
 })
+
+describe('the comparison with something unread', () => {
+  const whole = makeReplicaLog(1000, { highWatermark: 1000 })
+
+  it('counts a replica with an unreadable segment as unread, and trusts the rest of its disk', () => {
+    const second = makeReplicaLog(50, { partition: 1 })
+    const damaged = [...makeReplicaLog(0, { highWatermark: 1000, unread: 'Input/output error' }), ...second]
+    const now = allDown('zookeeper', waitingFor([1, 2], 0, [1, 2]), waitingFor([1, 2], 1, [1, 2]))
+    expect(compareOfflinePartitions(now, makeReplicaFacts([damaged, [...whole, ...second]]), [])).toMatchObject([
+      { unread: [1], copies: [{ broker: 2 }], behind: [] },
+      { unread: [], whole: [{ broker: 1, hasLostWrites: false }, { broker: 2 }] },
+    ])
+  })
+
+  it('counts a disk that was never listed as unread while the partitions are unknown', () => {
+    const now = { ...LAST_IN_SYNC, partitions: UNKNOWN_VALUE }
+    expect(compareOfflinePartitions(now, makeReplicaFacts([whole]), [])).toMatchObject([{ unread: [2, 3] }])
+  })
+})

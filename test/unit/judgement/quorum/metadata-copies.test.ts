@@ -12,6 +12,8 @@ import { canOutvoteRebuild, planQuorumRebuild } from '../../../../src/judgement/
 import { buildMissingReplica, type ReplicaOnDisk, unknownIfUnmounted } from '../../../../src/model/disks.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogCopy } from '../../../../src/model/formats/metadata-log.ts'
 import type { ClusterNode, NodeRole } from '../../../../src/model/node.ts'
+import type { Survey } from '../../../../src/model/survey.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import { asKnown, makeHealthySurvey, makeNode, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const ROW = {
@@ -73,11 +75,11 @@ const UNMOUNTED = {
 }
 
 /** Every controller is a voter. */
-const rebuild = (given: readonly NodeMetadata[]) => {
+const rebuild = (given: readonly NodeMetadata[], seen: Partial<Survey> = {}) => {
   const voters = given.filter(({ node }) => isController(node)).map(({ node }) => `${node.name.replace(/\D/g, '')}@h:1`)
   const configured = asKnown({ 'controller.quorum.voters': voters.join() })
   const all = given.map((each) => changeNode(each, { configured }))
-  const now = { ...makeHealthySurvey(), members: asKnown(all.map(({ node }) => node)) }
+  const now = withFacts({ ...makeHealthySurvey(), members: asKnown(all.map(({ node }) => node)), ...seen }, 'members')
   const choice = chooseMetadataCopy(now, all)
   if (!('target' in choice)) return choice
   const plan =
@@ -278,5 +280,27 @@ it('takes wiped combined nodes out of the ISR, and switches unclean election off
   const copies = [makeCopy(7, 800), EMPTY_METADATA_LOG, EMPTY_METADATA_LOG]
   expect(rebuild(copies.map((copy, at) => on(`kafka${at + 1}`, ['broker', 'controller'], copy)))).toMatchObject({
     seal: { corrections: [{ topicId: 'A', partition: 0, leader: 1, isr: [1] }], uncleanOff: ['orders'] },
+  })
+})
+
+describe('a rebuild with something unread', () => {
+  const replicas = asKnown([{ ...REPLICA, end: 0, unread: 'Input/output error' }])
+
+  it('is refused if kdr cannot tell whether an unread broker still serves', () => {
+    const unseen = changeNode(on('kafka2', ['broker'], null), { state: UNKNOWN_VALUE })
+    expect(rebuild([...LOST, ...brokers(makeCopy(7, 800)), unseen], { brokers: UNKNOWN_VALUE })).toMatchObject({
+      blocked: expect.stringContaining('kafka2 may have the newest metadata'),
+    })
+  })
+
+  it('leaves an unread replica of a stopped broker in the ISR', () => {
+    const stopped = changeNode(on('kafka2', ['broker'], makeCopy(7, 800), { replicas }), { state: asKnown('stopped') })
+    expect(rebuild([...LOST, ...brokers(makeCopy(7, 800)), stopped])).toMatchObject({ seal: { corrections: [] } })
+  })
+
+  it('is refused if a combined node could lead with an unread replica', () => {
+    expect(rebuild([on('kafka1', ['broker', 'controller'], makeCopy(7, 800), { replicas })])).toMatchObject({
+      blocked: expect.stringContaining('orders-0: Input/output error'),
+    })
   })
 })

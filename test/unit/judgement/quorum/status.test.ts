@@ -118,13 +118,13 @@ describe('starting a quorum node', () => {
       kind: 'StatefulSet',
       name: 'zookeeper',
       version: '1',
-      replicas: 0,
+      replicas: 1,
       first: 0,
       ordered: true,
       deletesClaims: { whenScaled: false, whenDeleted: false },
     }
     const base = lostWith([
-      { disk: 'blank', state: 'stopped' },
+      { disk: 'blank', state: 'running' },
       { disk: 'blank', state: 'stopped' },
       { disk: 'intact', state: 'stopped' },
     ])
@@ -139,7 +139,7 @@ describe('starting a quorum node', () => {
       ...base,
       members: asKnown(members.map((member, at) => (at < 3 ? rename(member, at) : member))),
     }
-    expect(listCoStartedPods(now, 'zookeeper-2')).toEqual(['zookeeper-0', 'zookeeper-1'])
+    expect(listCoStartedPods(now, 'zookeeper-2')).toEqual(['zookeeper-1'])
     expect(quorumStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))[0]?.guard)).toContain('G2')
   })
 

@@ -1,61 +1,68 @@
-// Checks the disks of stopped KRaft controllers on Kubernetes, which kdr cannot see while no pod mounts them. Such a
-// disk may lack the cluster's metadata, for example after an interrupted rebuild of the quorum. So before any
-// controller starts, kdr mounts the volume claims, and confirms or corrects its first classification of the failure
-// (see failed-quorum.ts).
+// Checks the disks of stopped ZooKeeper servers and KRaft controllers on Kubernetes, which kdr cannot see while no pod
+// mounts them. Such a disk may be empty, or lack the cluster's metadata after an interrupted rebuild of the quorum. So
+// before any node starts, kdr mounts the volume claims, and confirms or corrects its first classification of the
+// failure (see failed-quorum.ts).
 //
-// A survey (`now`) is one reading of the cluster's state. A "copy" is one node's metadata log. The case `kraft` of a
-// failure means that a majority still has that log, and `kraft-lost` that the quorum must be rebuilt.
-import { compact } from '../../collections.ts'
-import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
-import { joinTruncated, listNames } from '../../judgement/findings.ts'
+// A "copy" is one node's metadata log. The case `kraft` of a failure means that a majority still has that log, and
+// `kraft-lost` that the quorum must be rebuilt.
+import { compact, pick } from '../../collections.ts'
+import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
+import { listNames } from '../../judgement/findings.ts'
 import { isController, isInstalledCopy, listBrokerFolders } from '../../judgement/quorum/metadata-copies.ts'
 import { describeUnwitnessedWrites } from '../../judgement/quorum/rebuild-plan.ts'
+import { lacksMachine, QUORUM_CASES } from '../../judgement/quorum/status.ts'
 import { adviseDoctor } from '../../model/advice.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import type { MetadataLogCopy } from '../../model/formats/metadata-log.ts'
 import { type Known, mapKnown } from '../../model/known.ts'
+import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
-import { projectDisksInspected } from '../../survey/projection.ts'
+import { isProjected } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { previewInspection } from '../brokers/inspect-disks.ts'
+import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting } from '../nodes.ts'
 import { checkControllerLogs, type FailedQuorum, resolveFailedQuorum } from './failed-quorum.ts'
-import { listKraftNodes, mountClaims, needsMount, readControllerCopies } from './metadata-copies.ts'
+import { listKraftNodes, needsMount, readControllerCopies } from './metadata-copies.ts'
 
 type MountedCopies = Map<string, Known<MetadataLogCopy>>
 
 const isKraftQuorumLost = (quorum: FailedQuorum): boolean => quorum.case === 'kraft' || quorum.case === 'kraft-lost'
 
+/** Whether ZooKeeper has lost its quorum, and the repair depends on disks that kdr has not read. */
+const hasUnreadServers = (quorum: FailedQuorum): boolean =>
+  quorum.kind === 'zookeeper' &&
+  quorum.case !== QUORUM_CASES.nodeDown &&
+  quorum.broken.some(({ disk }) => disk === 'unknown')
+
 /** Returns the stopped controllers to mount. Stopped brokers are added if no other disk shows the cluster's topics. */
-const listNodesToMount = (now: Survey): readonly string[] => {
+const listKraftNodesToMount = (now: SurveyWith<'members'>): readonly ClusterNode[] => {
   const stopped = listKraftNodes(now).filter((node) => needsMount(node) && !isAutoRestarting(node))
   const controllers = stopped.filter(isController)
-  return listNames(controllers.length > 0 && listBrokerFolders(now).length === 0 ? stopped : controllers)
+  return controllers.length > 0 && listBrokerFolders(now).length === 0 ? stopped : controllers
 }
 
-const mountStoppedControllers = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Step =>
-  perform<{ readonly members: readonly string[] }, void>({
+/** Returns the stopped servers to mount. A volume on a dead Kubernetes node would only make kdr wait. */
+const listServersToMount = (now: SurveyWith<'members'>, { broken }: FailedQuorum): readonly ClusterNode[] =>
+  now.members.value
+    .filter(({ name }) => listNames(broken).includes(name))
+    .filter((node) => hasUninspectedDisks(node) && !isAutoRestarting(node) && !lacksMachine(node))
+
+const inspectStoppedNodes = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Step =>
+  buildDiskInspection({
     id: 'look-at-quorum-claims',
     title: 'Look at the volume claims of the quorum that no pod uses',
-    why: 'Only its log shows whether a stopped controller knows this cluster.',
-    effect: 'probe',
-    aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(15), deadline: minutes(30) },
-    guards: [],
-    resolve: async (world) => {
-      const members = isKraftQuorumLost(firstCheck.value()) ? listNodesToMount(await world.survey()) : []
-      return members.length === 0 ? { nothing: 'kdr needs no pod of its own' } : { target: { members } }
-    },
-    preview: previewInspection,
-    act: async (world, { members }, signal) => {
-      await mountClaims(world, members, signal, isController, (name, copy) =>
+    why: 'Only its disk shows whether a stopped node has the metadata of this cluster.',
+    applies: () => isKraftQuorumLost(firstCheck.value()) || hasUnreadServers(firstCheck.value()),
+    select: (now) =>
+      firstCheck.value().kind === 'kraft' ? listKraftNodesToMount(now) : listServersToMount(now, firstCheck.value()),
+    metadataLog: {
+      isNeeded: isController,
+      onRead: (name, copy) =>
         mounted.set(
           name,
           mapKnown(copy, (whole) => ({ ...whole, content: null })),
         ),
-      )
     },
-    expect: (now, { members }) => projectDisksInspected(now, members),
-    summary: (_, { members }) => `kdr has looked at the disks of ${joinTruncated(members)}`,
   })
 
 interface ConfirmedQuorum {
@@ -64,18 +71,32 @@ interface ConfirmedQuorum {
   readonly doubt: string | null
 }
 
-/** Builds the step that classifies the failure again, with the logs that kdr has read from the volume claims. */
+const reclassifyEnsemble = (now: Survey, before: FailedQuorum): StepResolution<ConfirmedQuorum> => {
+  // A dry run has mounted no disk, so it knows no more than before.
+  const after = isProjected(now) ? null : resolveFailedQuorum(now, false)
+  if (after !== null && 'unknown' in after) return after
+  const isStillLost = after !== null && 'target' in after && after.target.case !== QUORUM_CASES.nodeDown
+  if (!isStillLost) return { target: { quorum: before, doubt: null } }
+
+  // Disks that were empty at first can only have been filled from the survivor, whose data may have been old.
+  const isRefilled = before.case === QUORUM_CASES.majorityEmpty && after.target.case === QUORUM_CASES.majorityHasData
+  const quorum = isRefilled ? before : { ...before, ...pick(after.target, ['case', 'because', 'broken']) }
+  return { target: { quorum, doubt: null } }
+}
+
+/** Builds the step that classifies the failure again, with all that kdr has read from the volume claims. */
 const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies): Decision<ConfirmedQuorum> =>
   decide<ConfirmedQuorum>({
     id: 'confirm-quorum-case',
     title: 'Decide from these disks how the quorum comes back',
-    why: 'A controller with the log of an empty quorum must not start.',
+    why: 'A node without the metadata of this cluster must not start first.',
     budget: { expected: seconds(2), deadline: minutes(11) },
     resolve: async (world) => {
       const before = firstCheck.value()
+      if (hasUnreadServers(before)) return reclassifyEnsemble(await world.survey(), before)
       if (!isKraftQuorumLost(before)) return { nothing: 'the first check has decided it' }
       const now = await world.survey()
-      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
 
       // If a majority of combined nodes have lost their disks while no other broker ran, nothing shows their last
       // writes.
@@ -99,7 +120,8 @@ const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies)
 
       const reclassified = resolveFailedQuorum(now, false)
       const quorum = 'target' in reclassified && isKraftQuorumLost(reclassified.target) ? reclassified.target : before
-      return { target: { quorum: checkControllerLogs(now, quorum, copies), doubt } }
+      const checked = checkControllerLogs(now, quorum, copies)
+      return 'target' in checked ? { target: { quorum: checked.target, doubt } } : checked
     },
     summary: ({ quorum }) => quorum.because,
   })
@@ -119,7 +141,7 @@ export const confirmFailedQuorum = (firstCheck: Decision<FailedQuorum>) => {
 
   return {
     quorum,
-    parts: [mountStoppedControllers(firstCheck, mounted), confirmed.step],
+    parts: [inspectStoppedNodes(firstCheck, mounted), confirmed.step],
     doubt: () => confirmed.valueOrNull()?.doubt ?? null,
   }
 }

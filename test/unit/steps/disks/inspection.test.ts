@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
-import { inspectVolumeClaims } from '../../../../src/steps/brokers/inspect-disks.ts'
+import { inspectVolumeClaims } from '../../../../src/steps/disks/inspection.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const NODES = Array.from({ length: 30 }, (_, at) => ({ name: `kafka-${at}`, replicas: false }))
@@ -33,25 +33,23 @@ it('inspects several volume claims at a time, and all of them even if some canno
     if (name === 'kafka-3') throw new KdrError('its volume does not attach', { code: 'disk-unreachable' })
     if (name === 'kafka-4') throw new KdrError('it has a pod', { code: 'member-changed' })
   })
-  const missed: string[] = []
-  await inspectVolumeClaims(world, NODES, NO_ABORT, (name) => missed.push(name))
-  expect(missed).toEqual(['kafka-3'])
+  expect(await inspectVolumeClaims(world, NODES, NO_ABORT)).toMatchObject([{ name: 'kafka-3', part: 'disk' }])
   expect(count).toMatchObject({ now: 0, begun: NODES.length })
   expect(count.most).toBeGreaterThan(3)
   expect(count.most).toBeLessThan(NODES.length)
 })
 
-it('cancels the other disk inspections after a fatal failure, and waits until they have stopped', async () => {
-  const { world, count } = platform(async (name, signal) => {
-    if (name === 'kafka-1') throw new Error('not permitted')
+it('starts no more inspections once it is cancelled, and waits until the running ones have stopped', async () => {
+  const { world, count } = platform(async (_, signal) => {
     await new Promise((resolve) => signal.addEventListener('abort', resolve))
     await moment()
     signal.throwIfAborted()
   })
-  const ends = inspectVolumeClaims(world, NODES, NO_ABORT, (_, error) => {
-    throw error
-  })
-  await expect(ends).rejects.toThrow('not permitted')
+  const cancel = new AbortController()
+  const ends = inspectVolumeClaims(world, NODES, cancel.signal)
+  await moment()
+  cancel.abort(new Error('taken over'))
+  await expect(ends).rejects.toThrow('taken over')
   expect(count.now).toBe(0)
   expect(count.begun).toBeLessThan(NODES.length)
 })

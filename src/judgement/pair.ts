@@ -10,7 +10,7 @@
 // - The pair's "record" is the state of the two clusters, which kdr stores in the topic `__kdr_pair` on both.
 // - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
 import { unique } from '../collections.ts'
-import { type AclBinding, type TopicContents, toAclKey } from '../model/contents.ts'
+import { type AclBinding, type GroupContents, type TopicContents, toAclKey } from '../model/contents.ts'
 import { valueOrSafeChoice } from '../model/known.ts'
 import { isTopicMirrored, toSourceTopic, toTargetTopic } from '../model/pair/mirror.ts'
 import type { PairRecord, WriteBlock } from '../model/pair/pair.ts'
@@ -83,6 +83,10 @@ export const isCancelling = (now: Survey): boolean =>
  */
 export const listTopicsOf = ({ contents }: Survey): ReadonlyMap<string, TopicContents> =>
   valueOrSafeChoice(contents, null)?.topics ?? new Map()
+
+/** Returns the consumer groups that kdr sees on one side. A step that needs all must first ask `explainUnreadSide`. */
+export const listGroupsOf = ({ rights }: Survey): ReadonlyMap<string, GroupContents> =>
+  rights.known && rights.value.groups.known ? rights.value.groups.value : new Map()
 
 /**
  * Whether the mirror copies this topic. A mirror that has never run is assumed to copy what the other direction does.

@@ -10,7 +10,7 @@ import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
 import { type RunSubjects, watchForNodeFailures } from '../steps/brokers/second-failure.ts'
 import { checkAffectedGroups } from '../steps/checks/affected-groups.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
-import { createLossMeter } from '../steps/checks/loss-meter.ts'
+import { createLossMeter, requireFullBaseline } from '../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../steps/checks/newest-backup.ts'
 import {
   checkStability,
@@ -79,7 +79,7 @@ export const prepareBrokerRecovery = (
     /** The tasks that read and record before any change. */
     inspections: {
       findBroker: failed.step,
-      recordState: [priorProblems.step, disks.record('record-replicas').step],
+      recordState: [priorProblems.step, requireFullBaseline(disks.record('record-replicas'), failed.before)],
       saveEvidence: captureBrokerEvidence(brokerInputs).step,
     },
     verification: wireVerification({ ...criteria, priorProblems }, () => failed.value().broker, stability),

@@ -4,7 +4,7 @@
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
 import { advise } from '../model/advice.ts'
-import type { Known, UnknownCode } from '../model/known.ts'
+import { type Known, mayStillCome } from '../model/known.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -39,9 +39,6 @@ export const surveyUntil = async (
   return last.now
 }
 
-/** The reasons for an unknown value that another survey cannot change. */
-const LASTING_REASONS: readonly UnknownCode[] = ['login-refused', 'not-asked', 'not-offered', 'refused']
-
 /**
  * Repeats a survey a few times while one of the selected values is unread. This is for a step that can go on without
  * them, because some clusters never show them, but must not do so after one missed answer.
@@ -50,10 +47,7 @@ export const surveyUntilRead = (
   world: Pick<ReadWorld, 'clock' | 'survey'>,
   select: (now: Survey) => readonly Known<unknown>[],
   options: SurveyUntilOptions = {},
-): Promise<Survey> => {
-  const isFinal = (value: Known<unknown>) => value.known || LASTING_REASONS.some((code) => value.code === code)
-  return surveyUntil(world, (now) => select(now).every(isFinal), { attempts: 6, ...options })
-}
+): Promise<Survey> => surveyUntil(world, (now) => !select(now).some(mayStillCome), { attempts: 6, ...options })
 
 /** How long a node that was frozen or cut off may need to rejoin the cluster after it answers again. */
 const REJOIN_GRACE_MS = seconds(20)

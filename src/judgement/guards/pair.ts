@@ -20,7 +20,6 @@ import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, kdrOn } from '../../model/advice.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import type { GuardId } from '../../model/guards.ts'
-import { valueOr } from '../../model/known.ts'
 import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
@@ -37,6 +36,7 @@ import {
   isCancelling,
   isSourceServing,
   judgeWriteAccess,
+  listGroupsOf,
   listGrowingTopics,
   listMovedCopies,
   listMovedTopics,
@@ -308,10 +308,6 @@ export const drainedGuard = (getEnds: () => readonly Omit<PartitionCut, 'copied'
     const because = `${from.cluster} has got records since the mirror was stopped`
     return buildRefusal('drained', because, grown.map(formatPartition), 'stop their producers, then start a new run')
   })
-
-/** Returns the consumer groups of one side by name. The map is also empty if they could not be read. */
-export const listGroupsOf = ({ rights }: Survey) =>
-  (rights.known ? valueOr(rights.value.groups, null) : null) ?? new Map<string, never>()
 
 /** Refuses while the `running` groups have members on the target, where they may have begun at a wrong offset. */
 export const idleGroupGuard = buildPairGuard<{ readonly running: readonly string[] }>(

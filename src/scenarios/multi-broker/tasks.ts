@@ -21,6 +21,7 @@ import {
   describeStaleLeaderRisk,
   describeUnboundedLoss,
   listElectionLosses,
+  requireFullBaseline,
 } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
@@ -63,7 +64,12 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
   return watchNodes(watchedNodes, {
     inspectDisks: inspectBrokerDisks(),
     findBrokers: outage.step,
-    recordState: [decisions.snapshot.step, priorProblems.step, podOrder.step, decisions.replicasBefore.step],
+    recordState: [
+      decisions.snapshot.step,
+      priorProblems.step,
+      podOrder.step,
+      requireFullBaseline(decisions.replicasBefore, decisions.outage.before),
+    ],
 
     holdBrokersForCopy: holdBrokersForCopy(disks),
     allowParallelPodStart: allowParallelPodStart(podOrder, disks),

@@ -19,7 +19,7 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { OpenTransaction } from '../../model/survey.ts'
-import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { TRANSACTION_RECHECK_DELAY_MS } from '../../steps/partitions/leaderless.ts'
 import { restartDeadCleaners } from '../../steps/partitions/repair-replicas.ts'
@@ -231,7 +231,7 @@ export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOpti
 
   return {
     findStuckPartitions: stuck.step,
-    recordState: [priorProblems.step, disks.record('record-replicas').step],
+    recordState: [priorProblems.step, requireFullBaseline(disks.record('record-replicas'), stuck.before)],
     findHangingTransactions: hanging.step,
     abortTransactions: abortHangingTransactions(hanging),
     restartCleaners: restartDeadCleaners(),

@@ -12,7 +12,7 @@ import { subtractSchemas } from '../../judgement/schema-registry.ts'
 import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import type { Survey } from '../../model/survey.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
-import { createLossMeter } from '../../steps/checks/loss-meter.ts'
+import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import {
@@ -75,7 +75,7 @@ export const wireSchemaRegistry = (options: RecoveryOptions, compareWithStore?: 
 
   return watchNodes(watchedNodes, {
     findFailure: failure.step,
-    recordState: [priorProblems.step, disks.record('record-replicas').step],
+    recordState: [priorProblems.step, requireFullBaseline(disks.record('record-replicas'), failure.before)],
     saveEvidence: captureRegistryEvidence(failure).step,
 
     checkDependencies: checkRegistryDependencies(),

@@ -13,7 +13,7 @@ import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../..
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import { advise, joinAdvice, type Message, spellCommands, uniqueMessages } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
-import { mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isUnknownBecause, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { LogEndOffsets, Survey } from '../../model/survey.ts'
@@ -165,6 +165,7 @@ export const classifyBrokerFailure = ({ from: failedBroker }: FailedBrokerInputs
     resolve: async (world) => {
       const { broker, member } = failedBroker.value()
       const now = await surveyAfterSilence(world, broker)
+      if (isUnknownBecause(now.members, 'timeout')) return explainUnread(now, 'members')
       // `restart` says whether a restart helps, and `instead` is the advice on what else to do.
       const { kind, restart, because, instead } = classifyFailure(now, broker)
       if (kind === 'no-identity' && restart === 'no')

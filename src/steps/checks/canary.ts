@@ -18,7 +18,6 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { formatDuration, hours, MIB, type Millis, minutes, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 
 export interface CanaryTarget {
   readonly topic: string
@@ -407,11 +406,7 @@ export const sendCanaryRecords = ({
     waitsFor: 'canary',
     budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
     guards: [],
-    resolve: (world) =>
-      retryWhileUnknown(world, (now) => planCanary(now, world.clock, through(), concurrent), {
-        attempts: concurrent ? 1 : 10,
-        timeout: minutes(1),
-      }),
+    resolve: async (world) => planCanary(await world.survey(), world.clock, through(), concurrent),
     preview: ({ topic, assignments }) => ({
       sentence:
         `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, ` +

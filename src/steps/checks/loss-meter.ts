@@ -5,8 +5,9 @@
 // A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A
 // "doubt" is a reason why more records may be lost than kdr has counted.
 import { sumBy, unique } from '../../collections.ts'
-import type { Decision } from '../../engine/step.ts'
+import type { Decision, Step } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
+import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
 import {
   type EarlierBaseline,
   getLastEpoch,
@@ -18,6 +19,7 @@ import {
   measureRecordLoss,
   toEpochKey,
 } from '../../judgement/loss/measure.ts'
+import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { addDoubt, buildLossFinding, type LossFinding, type LostRecords, sumLostRecords } from '../../model/loss.ts'
@@ -62,6 +64,22 @@ export const markAsLossy = (
   const lossy = new Set(partitions)
   return logs.map((log) => (lossy.has(log.name) ? { ...log, mayHaveLost: true } : log))
 }
+
+/**
+ * Wraps the step that records a run's first baseline, so that it answers `unknown` while it misses partitions that the
+ * run has read `before`. The journal keeps a baseline, and one without them ends every recovery as a possible loss.
+ */
+export const requireFullBaseline = ({ step }: Decision<RecordLossBaseline>, before: () => Survey | null): Step => ({
+  ...step,
+  resolve: async (world: ReadWorld) => {
+    const resolution = await step.resolve(world)
+    const earlier = before()?.partitions
+    const wereRead = earlier?.known === true && earlier.value.size > 0
+    if (!wereRead || !('target' in resolution) || (resolution.target as RecordLossBaseline).inSync !== null)
+      return resolution
+    return { unknown: 'kdr could not read the partitions, against which it measures the loss', hint: kdr('diagnose') }
+  },
+})
 
 /** What a scenario knows that the baselines do not. */
 interface ScenarioLossHints {

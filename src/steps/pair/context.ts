@@ -105,11 +105,9 @@ export const requirePairFacts = async (
   return now
 }
 
-/** Returns a recent survey in which the pair's record is known. Throws `not-seen`. */
-export const surveyPair = async (world: ReadWorld): Promise<Survey> => {
-  const now = await reuseOrSurveyPair(world)
-  return getPair(now).record.known ? now : requirePairFacts(world)
-}
+/** Returns a recent survey of both clusters, and asks again a few times while the pair's record is unread. */
+export const surveyPair = (world: ReadWorld): Promise<Survey> =>
+  surveyUntilRead(world, (now) => [getPair(now).record], { survey: () => reuseOrSurveyPair(world) })
 
 /** Wraps a step's `resolve`, so that it gets a survey in which the pair's record is known. */
 export const resolveOnPair =

@@ -14,10 +14,11 @@
 // the source.
 import { type Decision, decide, type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { findEndOffset, listGroupsOf, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
+import { findEndOffset, listUncopiedPartitions } from '../../judgement/guards/pair.ts'
 import {
   getPair,
   hasSwitched,
+  listGroupsOf,
   listGrowingTopics,
   listMovedCopies,
   listMovedTopics,

@@ -14,12 +14,13 @@ import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { hasMirrorWorkers, idleGroupGuard, listGroupsOf, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
+import { hasMirrorWorkers, idleGroupGuard, mirrorStoppedGuard } from '../../judgement/guards/pair.ts'
 import {
   explainUnreadSide,
   getPair,
   getPairRecord,
   hasSwitched,
+  listGroupsOf,
   listMovedTopics,
   listTopicsOf,
   listUnservedPartitions,

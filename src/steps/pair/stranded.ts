@@ -18,12 +18,13 @@ import { type Decision, decide, type Guard, perform, type Step } from '../../eng
 import { onCode } from '../../errors.ts'
 import { buildRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
-import { findEndOffset, listGroupsOf } from '../../judgement/guards/pair.ts'
+import { findEndOffset } from '../../judgement/guards/pair.ts'
 import {
   explainUnreadSide,
   getPair,
   getPairRecord,
   hasSwitched,
+  listGroupsOf,
   listGrowingTopics,
   listPairTopics,
 } from '../../judgement/pair.ts'

@@ -13,8 +13,14 @@ import { type Decision, decide, type Guard } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { buildRefusal, forceAsLoss, joinTruncated } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
-import { listGroupsOf } from '../../judgement/guards/pair.ts'
-import { explainUnreadSide, getPair, getPairRecord, hasSwitched, listMovedTopics } from '../../judgement/pair.ts'
+import {
+  explainUnreadSide,
+  getPair,
+  getPairRecord,
+  hasSwitched,
+  listGroupsOf,
+  listMovedTopics,
+} from '../../judgement/pair.ts'
 import { toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -53,9 +53,9 @@ export interface ApplicationsDecision extends Decision<FoundApplications> {
 type ApplicationSurvey = SurveyWith<'applications'>
 
 /** Surveys the applications, and asks again if a platform that lists them does not answer. */
-export const surveyApplications = (world: ReadWorld, more: readonly SurveyAspect[] = []): Promise<Survey> =>
+export const surveyApplications = (world: ReadWorld): Promise<Survey> =>
   surveyUntilRead(world, ({ applications }) => (world.platform.rebuild === null ? [] : [applications]), {
-    aspects: ['applications', ...more],
+    aspects: ['applications'],
   })
 
 const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: string): KafkaApplication | undefined =>
@@ -385,7 +385,7 @@ export const findApplicationProblem = async (
   healthUrls: ApplicationHealthUrls,
   signal: AbortSignal,
 ): Promise<Message | null> => {
-  const now = await surveyApplications(world, ROLE_SPECS[role].aspects)
+  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
   if (!hasFacts(now, 'applications')) {
     // Some platforms do not list applications. Go by the health URLs, if there are any.
     const ownUrls = healthUrls.get(name) ?? []
@@ -544,7 +544,7 @@ export const startApplications = (
     resolve: async (world) => {
       const obstacle = await early?.findObstacle(world)
       if (obstacle) return { nothing: obstacle }
-      const now = await surveyUntilRead(world, ({ applications }) => [applications])
+      const now = await world.survey()
       if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
 
       const applications = listStopped(now)

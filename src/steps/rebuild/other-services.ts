@@ -38,7 +38,7 @@ export const startOtherServices = (): Step => {
       })
       // The applications must not wait for these services. The last step asks the operator to check them.
       if (!hasFacts(now, 'applications', 'deployment'))
-        return { nothing: `NOT STARTED: ${explainUnread(now, 'applications', 'deployment').unknown}` }
+        return { ...explainUnread(now, 'applications', 'deployment'), mayContinue: true }
       const names = listServicesToStart(now)
       return names.length === 0 ? { nothing: 'no other service of the backup is missing' } : { target: { names } }
     },

@@ -423,7 +423,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
       if (groupPlan.value().groups.length === 0) return { nothing: 'no groups to restore' }
-      const now = await surveyAccess(world, 'groups')
+      const now = await world.survey(['rights'])
       const missing = listUncommittedGroups(now, groupPlan.value())
       if (missing === null) return { unknown: GROUPS_UNREADABLE }
 

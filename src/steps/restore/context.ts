@@ -37,7 +37,7 @@ import {
 } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
-import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
@@ -234,11 +234,8 @@ export const getAccessPart = <Part extends keyof AccessAndGroups>(
 ): AccessAndGroups[Part] => (rights.known ? rights.value[part] : (rights as AccessAndGroups[Part]))
 
 /** Surveys the access data, and asks again while this part of it is unread. */
-export const surveyAccess = (
-  world: ReadWorld,
-  part: keyof AccessAndGroups,
-  more: readonly SurveyAspect[] = [],
-): Promise<Survey> => surveyUntilRead(world, (now) => [getAccessPart(now, part)], { aspects: ['rights', ...more] })
+export const surveyAccess = (world: ReadWorld, part: keyof AccessAndGroups): Promise<Survey> =>
+  surveyUntilRead(world, (now) => [getAccessPart(now, part)], { aspects: ['rights'] })
 
 /**
  * Surveys the topics, and asks again while the brokers' defaults are unread. Without them kdr assumes the defaults of

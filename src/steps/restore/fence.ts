@@ -35,7 +35,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil, surveyUntilRead } from '../polling.ts'
-import { getAccessPart, type RestoreContext, restoresData, restoresMetadata, surveyAccess } from './context.ts'
+import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
 import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
 import {
   buildProbeDenial,
@@ -370,7 +370,7 @@ const prepareRepartitionedTopics = async (
 const explainUnreadFence = (now: Survey, isRaised: boolean, why: string) =>
   isRaised || areAclsUnanswered(now)
     ? { unknown: `ACLs could not be read: ${why}` }
-    : { nothing: `kdr cannot see whether an earlier run has left a fence: ${why}` }
+    : { unknown: `kdr cannot see whether an earlier run has left a fence: ${why}`, mayContinue: true as const }
 
 const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   act<FenceNames>({
@@ -389,9 +389,7 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
       const ready = names(world)
       if (!hasNames(ready)) return nothing
       const isRaised = raised?.value().obstacle === null
-      const now = isRaised
-        ? await surveyUntil(world, (each) => readAcls(each).known, { ...SURVEY_WAIT, aspects: ['rights'] })
-        : await surveyAccess(world, 'acls')
+      const now = await world.survey(['rights'])
       const acls = readAcls(now)
       if (!acls.known) return explainUnreadFence(now, isRaised, acls.why)
       const fenced = listFencedNames(acls.value, ready)
@@ -439,7 +437,7 @@ const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWor
       const wanted = listTopics(world)
       const nothing = { nothing: 'no fence keeps Connect from reading' }
       if (wanted.length === 0) return nothing
-      const now = await surveyAccess(world, 'acls')
+      const now = await world.survey(['rights'])
       const acls = readAcls(now)
       if (!acls.known) return explainUnreadFence(now, raised.value().obstacle === null, acls.why)
       const topics = listClosed(acls.value, wanted)

@@ -118,11 +118,7 @@ describe('a cluster that has come back empty', () => {
   it('fails the verification while its restore is unfinished', async () => {
     const { run, kdr, deploy } = await stage()
     const { write } = deploy(EMPTY)
-    const { createTopics } = write.restore
-    vi.spyOn(write.restore, 'createTopics').mockImplementation(async (...given) => {
-      await createTopics(...given)
-      throw new Error('kdr has crashed')
-    })
+    vi.spyOn(write.restore, 'produceRaw').mockRejectedValue(new Error('the link is down'))
     expect((await kdr(RESTORE)).code).not.toBe(0)
     expect((await run(1, 'verify system')).text).toContain('a restore has not finished')
   })

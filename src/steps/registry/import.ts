@@ -9,12 +9,14 @@
 // schemas of an incident are those of the manifest.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
+import { nothingUnless } from '../../engine/step/facts.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
 import { noUnexpectedSchemasGuard, registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
 import { getRegistryView, listAnsweringUrls, subtractSchemas } from '../../judgement/schema-registry.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
-import { isUnknownBecause, known } from '../../model/known.ts'
+import { known } from '../../model/known.ts'
 import {
   GLOBAL_SUBJECT,
   getSubjectContext,
@@ -134,15 +136,16 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
       const now = await world.survey()
       if (!hasFacts(now, 'registry')) return explainUnread(now, 'registry')
       const modes = listInstanceModes(now)
-      // Some registries never tell their mode, so only a timeout is worth another look.
-      if (modes.length > 0 && now.registry.value?.instances.every(({ mode }) => isUnknownBecause(mode, 'timeout')))
-        return { unknown: 'the mode of the registry could not be read' }
       const imported = loss.valueOrNull()?.how === 'import'
       const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
       if (typeof mode !== 'string') return mode
       if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode))) {
-        const current = unique(modes).map((each) => each ?? 'not known')
-        return { nothing: `the mode is ${current.join(', ')}` }
+        // Some registries never tell their mode.
+        const unread = findUnread(
+          'the mode of the registry',
+          now.registry.value?.instances.map((each) => each.mode) ?? [],
+        )
+        return nothingUnless(unread, `the mode is ${unique(modes).join(', ')}`)
       }
 
       const [url] = listAnsweringUrls(now)

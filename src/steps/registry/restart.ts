@@ -7,6 +7,7 @@
 // `reads` if it answers read requests, and `held` has the schemas in its memory.
 
 import { unique } from '../../collections.ts'
+import { nothingUnless } from '../../engine/step/facts.ts'
 import {
   act,
   type ForEachPart,
@@ -251,9 +252,6 @@ const listRestartCandidates = (now: Survey, incident: RegistryDecision): readonl
     ...(incident.valueOrNull()?.members ?? []).filter((name) => findDoubt(now, name) !== null),
   ])
 
-/** After a restart, the registry's group rebalances, and does not show its leader. */
-const DOUBT_TIMEOUT_MS = minutes(3)
-
 const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
   act<RegistryRestartTarget>({
     id,
@@ -275,20 +273,15 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
         const found = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
         return { need: found, doubt: found === undefined ? findDoubt(now, name) : null }
       }
-      const judgeWithoutDoubt = () =>
-        poll(world.clock, judge, {
-          until: (found) => found.doubt === null,
-          every: seconds(1),
-          timeout: DOUBT_TIMEOUT_MS,
-        })
       // An instance that serves may need a moment to read what kdr has appended.
-      const { need, doubt } = await poll(world.clock, judgeWithoutDoubt, {
+      const { need, doubt } = await poll(world.clock, judge, {
         until: (found) => found.need?.isBehind !== true,
         every: seconds(1),
         attempts: 10,
       })
-      if (doubt !== null) return { unknown: `kdr cannot tell whether ${name} needs a restart: ${doubt}` }
-      if (need === undefined) return { nothing: `${name} needs no restart` }
+      const unread = doubt === null ? null : { unknown: `kdr cannot tell whether ${name} needs a restart: ${doubt}` }
+      // If the doubt lasts, the wait for the registry decides.
+      if (need === undefined) return nothingUnless(unread, `${name} needs no restart`)
 
       const { member, because } = need
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }

@@ -1,7 +1,7 @@
 // A cluster of one or more processes that kdr knows as `prod` and can rebuild. kdr, the test and the broker are super users without
 // a login. Each application logs in as its own user.
 import { execFile } from 'node:child_process'
-import { appendFileSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { onTestFinished } from 'vitest'
@@ -128,6 +128,13 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     /** Writes each line that a shell command prints as a record. */
     fill: (topic: string, command: string, flags = '') =>
       execFileAsync('sh', ['-c', `${command} | kcat -P -b ${address} -t ${topic} ${flags}`]),
+    /** Starts the lost nodes as a cluster with a new id. */
+    redeploy: async () => {
+      const newId = generateClusterId()
+      writeFileSync(state, readFileSync(state, 'utf8').replaceAll(clusterId, newId))
+      for (const { name } of nodes) await openProcess(state).start({ name, uid: null }, newDeadline(300_000))
+      await waitUntil('the new cluster serves', async () => (await kdr(['assess', '--save'])).code === 0, 600_000)
+    },
     lose: async () => {
       const uids = await clients.uids()
       const kill = (name: string) =>

@@ -3,6 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { isBackupOfNamespace } from '../../../../src/adapters/kubernetes/strimzi/save.ts'
 import type { BackupCriteria } from '../../../../src/backup/choose/candidates.ts'
+import { chooseLatest } from '../../../../src/backup/choose/latest.ts'
 import { chooseRebuildBackup } from '../../../../src/backup/choose/rebuild.ts'
 import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
 import { writeSavedNodes } from '../../../../src/backup/saved-nodes.ts'
@@ -193,4 +194,10 @@ describe('choosing a backup from a store that holds backups of several clusters'
     await expect(choose(store, { endpoints })).rejects.toMatchObject({ code: 'several-clusters', exit: 'usage' })
     expect((await choose(store, { endpoints, name: SECOND })).selected?.name).toBe(SECOND)
   })
+})
+
+it('never takes the saved copy of one topic for the latest backup', async () => {
+  const store = createMemoryStore()
+  await writeSampleArchive({ store, name: FULL, chain: { id: 'saved-1', sequence: 0, parent: null } })
+  await expect(chooseLatest(store, { identify: async () => null }, NO_ABORT)).rejects.toThrow('only saved copies')
 })

@@ -5,6 +5,7 @@
 import { compact } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { isProbeTopic } from '../../model/partitions.ts'
 import type { Survey, UnfinishedRestore } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import {
@@ -51,12 +52,16 @@ export const checkRestoreFinished = (survey: Survey): GradedOutcome => {
   if (restore !== null) return failCheck(describeUnfinishedRestore(restore))
   const { restoreSigns, partitions } = survey
   if (restoreSigns === undefined) return unknownCheck(partitions.known ? 'the signs of a restore' : partitions.why)
-  const { fenced } = restoreSigns
-  if (fenced.known)
+  // The mark of a topic that is being loaded is read together with its cleanup policy.
+  const settings = partitions.known
+    ? partitions.value.topics.flatMap(({ name, cleanupPolicy }) => (isProbeTopic(name) ? [] : [cleanupPolicy]))
+    : [partitions]
+  const unread = [restoreSigns.fenced, ...settings].find((fact) => !fact.known)
+  if (unread === undefined)
     return passCheck(toEvidence(1, 'check'), 'no topic is being loaded, and no DENY ACL of a restore is left')
-  const doubt = `whether a restore has left its DENY ACLs: ${fenced.why}`
+  const doubt = `whether a restore has left its DENY ACLs or topic settings: ${unread.why}`
   // Many logins may never read ACLs.
-  return fenced.code === 'timeout' ? unknownCheck(doubt) : inconclusiveCheck(`not known: ${doubt}`)
+  return unread.code === 'timeout' ? unknownCheck(doubt) : inconclusiveCheck(`not known: ${doubt}`)
 }
 
 const describeChoices = (): Message =>

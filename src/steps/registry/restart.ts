@@ -271,16 +271,22 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       const judge = async () => {
         const now = await world.survey()
         const found = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
-        return { need: found, doubt: found === undefined ? findDoubt(now, name) : null }
+        const reads = findInstance(getRegistryView(now), name)?.reads
+        return {
+          need: found,
+          answers: reads !== undefined && isKnownTrue(reads),
+          doubt: found === undefined ? findDoubt(now, name) : null,
+        }
       }
       // An instance that serves may need a moment to read what kdr has appended.
-      const { need, doubt } = await poll(world.clock, judge, {
+      const { need, answers, doubt } = await poll(world.clock, judge, {
         until: (found) => found.need?.isBehind !== true,
         every: seconds(1),
         attempts: 10,
       })
       const unread = doubt === null ? null : { unknown: `kdr cannot tell whether ${name} needs a restart: ${doubt}` }
-      // If the doubt lasts, the wait for the registry decides.
+      if (unread !== null && !answers) return unread
+      // An instance that answers may be rebalancing, which the wait for the registry covers.
       if (need === undefined) return nothingUnless(unread, `${name} needs no restart`)
 
       const { member, because } = need

@@ -11,22 +11,15 @@
 import { compact, joinTruncated, omitUndefined, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { adviseDoctor, joinAdvice, type Message, referTo, spellCommands } from '../model/advice.ts'
-import { shellQuote } from '../model/escaping.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
-import {
-  ALL_PARTITIONS,
-  formatAcceptLossFlag,
-  formatPartitionRanges,
-  listGateLosses,
-  parseAcceptedLoss,
-  parsePartitionRanges,
-} from './accepted-loss.ts'
+import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses } from './accepted-loss.ts'
 import type { RunContext } from './context.ts'
-import type { Gate } from './events.ts'
+import type { AskedGate, GateRequirements } from './events.ts'
+import { findUnmetRequirements, formatRequirements, requireEffect, toGateFields } from './gate-requirements.ts'
 import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
@@ -169,23 +162,19 @@ const describeLoss = (stepLosses: PossibleLosses | undefined, refusals: readonly
 }
 
 /** Builds the question that must be answered before the step acts. Returns null if the step needs none. */
-export const buildGate = ({ step, target, preview, forced, cluster, selection }: GateRequest): Gate | null => {
+export const buildGate = ({ step, target, preview, forced, cluster, selection }: GateRequest): AskedGate | null => {
   const effect = computeStepEffect(step, target, forced)
   // A team's own step (`own`) needs no question if it is only shown and not run (`withheld`). If it is an instruction,
   // the operator types `done` after carrying it out.
   if (step.own?.withheld !== undefined) return null
   if (step.own !== undefined && 'instruction' in step.own.action) {
-    const [text, flags] = [
-      [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes],
-      [`--step ${step.own.id}=done`],
-    ]
     return {
       effect,
       ask: 'type',
       challenge: 'done',
       manual: true,
-      text,
-      flags,
+      text: [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes],
+      ...toGateFields({ doneByHand: step.own.id }),
       ...(step.optional && { optional: true }),
     }
   }
@@ -195,13 +184,13 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   const stepLosses = spellCommands(step.losses?.(target), selection)
   const forcedPartitions = listForcedPartitions(forced)
   const losses = [...(stepLosses?.partitions ?? []), ...forcedPartitions]
-  const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
+  const losesAll = stepLosses?.allPartitions === true
 
-  const flags = [`--allow ${effect}`]
-  if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
-  if (step.ownFlag !== undefined) flags.push(step.ownFlag(target))
-  if (effect === 'lose-data')
-    flags.push(...(losesAll ? [ALL_PARTITIONS, ...forcedPartitions] : losses).map(formatAcceptLossFlag))
+  const requires = {
+    ...requireEffect(effect, cluster),
+    ...step.requires?.(target),
+    ...(effect === 'lose-data' && { acceptLoss: losesAll ? [ALL_PARTITIONS, ...forcedPartitions] : losses }),
+  }
 
   const loss = effect === 'lose-data' ? describeLoss(stepLosses, forced) : undefined
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...compact([loss]), ...preview.changes]
@@ -218,7 +207,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   const routine = forced.length === 0 && !isDestructiveEffect(effect) ? preview.routine : undefined
   const details = {
     text,
-    flags,
+    ...toGateFields(requires),
     commands: preview.commands,
     passed: unique(passedGuards),
     ...omitUndefined({ loss, routine }),
@@ -234,29 +223,6 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   return { effect, ask: 'type', challenge: stepLosses?.challenge ?? `${losses.length}`, ...details, ...lossDetails }
 }
 
-/** Lists the flags that a gate needs and the operator has not given. */
-const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): readonly string[] =>
-  gate.flags.filter((flag) => {
-    const [name, value = ''] = flag.split(' ')
-    if (name === '--allow') return !grants.allow.some((effect) => effect === value)
-    // `--step` always counts as missing. If the operator had given it, kdr would not be asking this question.
-    if (name === '--step') return true
-    if (name === '--confirm') return grants.confirm !== cluster
-    if (name === '--unfenced') return grants.unfenced !== value
-    if (value === ALL_PARTITIONS) return !acceptsAllLosses(gate, grants)
-    return !grants.acceptLoss.includes(parseAcceptedLoss(value))
-  })
-
-/** Tells whether the flags accept the gate's whole loss, either with `all` or by naming every partition. */
-const acceptsAllLosses = ({ losses = [] }: Gate, { acceptLoss }: ApprovalGrants): boolean => {
-  if (acceptLoss.includes(ALL_PARTITIONS)) return true
-  const accepted = new Set(acceptLoss)
-  return (
-    losses.length > 0 &&
-    losses.every((topic) => parsePartitionRanges(topic)?.every((name) => accepted.has(name)) === true)
-  )
-}
-
 /** Joins approval flags for a command line. Duplicates are dropped, and all `--allow` flags become one. */
 export const joinGrantFlags = (flags: readonly string[]): string => {
   const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
@@ -268,13 +234,14 @@ export const joinGrantFlags = (flags: readonly string[]): string => {
 export class ApprovalMissingError extends KdrError {
   readonly flags: readonly string[]
   /** The gates that these flags would answer. */
-  readonly gates: readonly Gate[]
+  readonly gates: readonly AskedGate[]
   /** True if one of the missing flags confirms that a team's own step was done by hand. */
   readonly isManual: boolean
 
-  constructor(flags: readonly string[], gates: readonly Gate[] = []) {
+  constructor(unmet: readonly GateRequirements[], gates: readonly AskedGate[] = []) {
+    const flags = unique(unmet.flatMap(formatRequirements))
     const all = joinGrantFlags(flags)
-    const isManual = flags.some((flag) => flag.startsWith('--step '))
+    const isManual = unmet.some(({ doneByHand }) => doneByHand !== undefined)
     const manual = isManual ? ' (=done: you have done that step by hand; =skip leaves it out)' : ''
     super(`approval is missing, and there is no terminal to ask for it: ${all}`, {
       code: 'approval-missing',
@@ -288,8 +255,13 @@ export class ApprovalMissingError extends KdrError {
   }
 }
 
-const listRequiredFlags = (gates: readonly Gate[], grants: ApprovalGrants, cluster: string): readonly string[] =>
-  unique(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)))
+const isMet = (unmet: GateRequirements): boolean => formatRequirements(unmet).length === 0
+
+const listUnmet = (gates: readonly AskedGate[], grants: ApprovalGrants, cluster: string): readonly GateRequirements[] =>
+  gates
+    .filter(({ optional }) => optional !== true)
+    .map((gate) => findUnmetRequirements(gate, grants, cluster))
+    .filter((unmet) => !isMet(unmet))
 
 /**
  * Creates the approver for a run without a terminal. The approver accepts exactly what the flags grant, and throws
@@ -299,14 +271,14 @@ export const createGrantApprover = (
   grants: ApprovalGrants,
   cluster: string,
 ): Approver & Required<Pick<Approver, 'missingFlags'>> => ({
-  missingFlags: (gates) => listRequiredFlags(gates, grants, cluster),
+  missingFlags: (gates) => listUnmet(gates, grants, cluster),
   ask: async (gate, _, plan) => {
-    const missing = listMissingFlags(gate, grants, cluster)
+    const missing = formatRequirements(findUnmetRequirements(gate, grants, cluster))
     if (missing.length > 0 && gate.optional === true)
       return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
     // The plan begins with this gate. Add its later ones, so that one error names all missing flags.
     const gates = [gate, ...(plan?.changes ?? []).slice(1).map((change) => change.gate)]
-    if (missing.length > 0) throw new ApprovalMissingError(listRequiredFlags(gates, grants, cluster), gates)
+    if (missing.length > 0) throw new ApprovalMissingError(listUnmet(gates, grants, cluster), gates)
     return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
   },
 })

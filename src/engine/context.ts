@@ -26,7 +26,7 @@ import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
-import type { Gate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
+import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
 import { type IncidentRun, LossLedger, openIncidentLog, toRehearsalIncidentLog } from './incident.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
 import { type Journal, readJournal } from './journal.ts'
@@ -328,7 +328,7 @@ export class RunContext {
     readonly repair: Message | null
   } | null = null
   /** The questions that this process has asked before changes. */
-  readonly gates: Gate[] = []
+  readonly gates: AskedGate[] = []
   readonly samples: ClusterSampler
   /** Skipped steps that have not run since, with the reason, by key. */
   readonly skipped: Map<string, string>

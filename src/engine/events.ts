@@ -50,6 +50,7 @@ export interface Gate {
   readonly loss?: string
   /** True if the lines of `text` after the first describe only the usual outcome of such a change, and no risk. */
   readonly routine?: true
+  /** The flags that answer the question, as the operator types them. */
   readonly flags: readonly string[]
   /** The equivalent commands, for an operator who asks what the step does. */
   readonly commands?: readonly string[]
@@ -62,6 +63,22 @@ export interface Gate {
   readonly losses?: readonly string[]
   /** For a loss: the consumer groups that it affects or may affect. Omitted if kdr has read all, and none is affected. */
   readonly groups?: LossWarning['groups']
+}
+
+/** What answers a gate without a terminal: the values that the flags of these names must have. */
+export interface GateRequirements {
+  readonly allow?: Effect | undefined
+  readonly confirm?: string | undefined
+  readonly unfenced?: string | undefined
+  /** Partitions such as `orders-3`, or `all`. */
+  readonly acceptLoss?: readonly string[] | undefined
+  /** The id of a team's own step, for `--step ID=done`. */
+  readonly doneByHand?: string | undefined
+}
+
+/** A gate that this process asks. One from the journal of an older kdr has only `flags`. */
+export interface AskedGate extends Gate {
+  readonly requires: GateRequirements
 }
 
 interface StepEventFields {
@@ -340,7 +357,7 @@ export type TransientEntry =
   /** A dry run did not execute the step; `gate` is the gate that it would have opened. */
   | (StepEventFields & {
       readonly type: 'step.withheld'
-      readonly gate: Gate | null
+      readonly gate: AskedGate | null
       readonly evaluated: boolean
       readonly why: string
       /** The step would wait or save files, and nothing stands in its way. */

@@ -15,7 +15,7 @@ import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { IncidentLog, ReadPorts, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
-import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
+import type { AskedGate, EventSink, GateRequirements, RunActor, RunMode, RunOutcome } from './events.ts'
 import type { IncidentSources } from './incident.ts'
 import type { StepPosition } from './outline.ts'
 import type { OwnStepSet } from './own-steps/placement.ts'
@@ -33,7 +33,7 @@ export interface GateAnswer {
 export interface PlannedChange {
   readonly key: string
   readonly sentence: string
-  readonly gate: Gate
+  readonly gate: AskedGate
   /** The numbered step that makes the change. Every change of a plan has it. */
   readonly number?: number
 }
@@ -53,12 +53,12 @@ export interface ChangePlan {
  * Gets the approval for a change. Without a terminal, `ask` throws `approval-missing` (exit 4) if a flag is missing.
  */
 export interface Approver {
-  ask(gate: Gate, signal: AbortSignal, plan?: ChangePlan): Promise<GateAnswer>
+  ask(gate: AskedGate, signal: AbortSignal, plan?: ChangePlan): Promise<GateAnswer>
   /**
    * Lists the approval flags that these gates need and the operator has not given. Only an approver without a terminal
    * has this function, so the engine also uses it to tell that there is no terminal.
    */
-  readonly missingFlags?: (gates: readonly Gate[]) => readonly string[]
+  readonly missingFlags?: (gates: readonly AskedGate[]) => readonly GateRequirements[]
   /** Set by an approver at a terminal. `ask` then gets the plan, whose first change is the one that it asks about. */
   readonly needsPlan?: true
 }
@@ -223,5 +223,5 @@ export interface RunResult {
   /** The results of the run's probes, such as the test with real records. */
   readonly finding: ProbeResults
   /** The questions that were asked, or that a rehearsal would ask, each with the number of its step. */
-  readonly gates: readonly (Gate & { readonly number?: number })[]
+  readonly gates: readonly (AskedGate & { readonly number?: number })[]
 }

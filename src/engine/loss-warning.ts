@@ -3,14 +3,14 @@
 import type { Survey } from '../model/survey.ts'
 import type { FollowUp } from '../model/verdict.ts'
 import type { ReadWorld } from '../ports/world.ts'
-import type { Gate } from './events.ts'
+import type { AskedGate } from './events.ts'
 import type { GuardRefusal, Runbook, WriteStep } from './step.ts'
 
 interface LossQuestion {
   readonly step: WriteStep<unknown>
   readonly target: unknown
   readonly forced: readonly GuardRefusal[]
-  readonly gate: Gate
+  readonly gate: AskedGate
 }
 
 /**
@@ -22,7 +22,7 @@ export const addLossWarning = async (
   world: ReadWorld,
   now: Survey | null,
   { step, target, forced, gate }: LossQuestion,
-): Promise<{ readonly gate: Gate; readonly followUps: readonly FollowUp[] }> => {
+): Promise<{ readonly gate: AskedGate; readonly followUps: readonly FollowUp[] }> => {
   if (gate.effect !== 'lose-data' || warnOfLoss === undefined) return { gate, followUps: [] }
 
   const forcedPartitions = forced.flatMap(({ force }) => (force?.as === 'lose-data' ? force.partitions : []))

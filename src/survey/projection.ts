@@ -16,7 +16,7 @@ import {
   PartitionTable,
   type TopicInfo,
 } from '../model/partitions.ts'
-import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
+import { countMajority, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
 import type { KafkaApplication } from '../model/rebuild.ts'
 import type { RegistryView } from '../model/schema-registry.ts'
 import { findNodeByName, type Survey, type SurveyedBroker } from '../model/survey.ts'
@@ -145,7 +145,7 @@ export const projectRegistry = (survey: Survey, change: (view: RegistryView) => 
 /** Projects that just these ZooKeeper servers run. A leader among them stays, and otherwise the first one leads. */
 const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): ZooKeeperView => {
   const up = view.servers.filter(({ member: node }) => running.has(node))
-  const hasQuorum = up.length > view.servers.length / 2
+  const hasQuorum = up.length >= countMajority(view.servers.length)
   const leader = up.find(({ mode }) => isKnownAs(mode, 'leader')) ?? up[0]
 
   const getMode = (node: string) => {

@@ -5,7 +5,7 @@
 //
 // `CoordinatorLock` keeps a kdr from starting or removing Jobs once another kdr has taken its run over.
 import process from 'node:process'
-import type { Gate } from '../../engine/events.ts'
+import type { AskedGate } from '../../engine/events.ts'
 import { parseStoredHint } from '../../engine/old-journals.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../../errors.ts'
@@ -235,11 +235,12 @@ export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: st
   }
 }
 
-const buildDeleteJobGate = (job: string, remove: string, warning: string): Gate => ({
+const buildDeleteJobGate = (job: string, remove: string, warning: string): AskedGate => ({
   effect: 'stop',
   ask: 'yes',
   challenge: 'y',
   text: [`Delete Job ${job}? ${warning} Enter keeps the Job: it finishes without kdr.`],
+  requires: {},
   flags: [],
   commands: [remove],
 })

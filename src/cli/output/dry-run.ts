@@ -9,7 +9,7 @@
 // A task is one check or change inside a numbered step; the events call it `step`. The event `step.withheld` reports a
 // task that the dry run did not carry out.
 import { compact } from '../../collections.ts'
-import type { Gate, RunEvent } from '../../engine/events.ts'
+import type { AskedGate, RunEvent } from '../../engine/events.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
 import { plural } from '../../units.ts'
@@ -212,7 +212,7 @@ class DryRunSteps {
   }
 
   /** Formats the question that a real run would ask, and those of its lines that the task's preview has not shown. */
-  #formatGate(gate: Gate | null, { preview }: RunEventOfType<'step.preview'>): readonly string[] {
+  #formatGate(gate: AskedGate | null, { preview }: RunEventOfType<'step.preview'>): readonly string[] {
     if (gate === null) return []
     const shown = new Set(preview.changes)
     return [
@@ -226,7 +226,7 @@ class DryRunSteps {
 export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assumesFailure = false): RunRenderer => {
   const checklist = new Checklist({ columns: () => terminal.columns, style, verbose: terminal.verbose, asks: false })
   const steps = new DryRunSteps(terminal, style, checklist, assumesFailure)
-  const gates = new Map<string, Gate>()
+  const gates = new Map<string, AskedGate>()
   let buffered: (readonly string[])[] = []
   let activity: string | null = null
   const live = terminal.live ? openLiveLine(terminal, () => activity && `${style.busy} ${activity}`) : null

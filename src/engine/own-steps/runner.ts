@@ -114,7 +114,7 @@ export class OwnStepRunner {
       const answer = this.getAnswer(own)
       return (answer === undefined || answer === 'retry') && (states.length === 0 || states.some(isPending))
     })
-    if (waiting.length > 0) throw new ApprovalMissingError(waiting.map(({ id }) => `--step ${id}=done`))
+    if (waiting.length > 0) throw new ApprovalMissingError(waiting.map(({ id }) => ({ doneByHand: id })))
   }
 
   /**

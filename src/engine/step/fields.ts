@@ -210,7 +210,7 @@ export interface StepEffect<T> {
    * Returns an extra flag that a run without a terminal needs for this step, because `--allow` and `--confirm` do not
    * cover what the operator would have to type.
    */
-  readonly ownFlag?: (target: T) => string
+  readonly requires?: (target: T) => { readonly unfenced: string }
 }
 
 /** The fields of a step that changes nodes, or their Kubernetes operator. */

@@ -6,6 +6,7 @@ import { hasFacts, listAllPartitions, listNodesWithRole, type SurveyWith } from 
 import { isKnownTrue, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
+import { countMajority } from '../../model/quorum.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { getQuorumRole } from '../quorum/status.ts'
 import {
@@ -121,7 +122,7 @@ export const NO_EMPTY_QUORUM: DiagnosisWarning = {
     const nodes = listQuorumNodes(facts.survey)
     const empty = nodes.filter((node) => !mayHaveData(node))
     const isAnythingLeft = empty.length < nodes.length || mayBrokersHaveData(facts)
-    return empty.length > nodes.length / 2 && empty.some(isNodeDown) && isAnythingLeft
+    return empty.length >= countMajority(nodes.length) && empty.some(isNodeDown) && isAnythingLeft
   },
 }
 

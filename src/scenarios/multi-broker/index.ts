@@ -27,6 +27,7 @@ import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '..
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
+import { countMajority } from '../../model/quorum.ts'
 import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -36,7 +37,7 @@ import { MULTI_BROKER_STEPS } from './steps.ts'
 /** Describes the outage. A `nodeless` broker still has replicas, but the platform has no node for it any more. */
 const describeBrokersDown = (down: readonly number[], { ids, nodeless }: DiagnosisFacts): string => {
   const total = ids.length - nodeless.length
-  const majorityState = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
+  const majorityState = total - down.length >= countMajority(total) ? 'a majority still serves' : 'the majority is lost'
   const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
   const majority = down.length > 1 && down.length < total ? `: ${majorityState}` : ''
   const withoutNode = nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''
@@ -114,7 +115,7 @@ export const multiBrokerScenario: Scenario = {
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
   // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if just over half
   // of the brokers were down.
-  example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
+  example: (now) => projectBrokersLost(now, (ids) => ids.slice(-countMajority(ids.length))),
   // In addition to the usual permissions on the platform, kdr may need to recreate a StatefulSet.
   need: () => 'recreate',
   // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default

@@ -26,6 +26,7 @@ import { advise } from '../../model/advice.ts'
 import { hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
+import { countMajority } from '../../model/quorum.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting } from '../nodes.ts'
@@ -112,7 +113,7 @@ const findQuorumFailure = (
     if (down.length > 0 && now.coordination.known && isKnownFalse(now.coordination.value.quorum)) {
       // If a majority still runs, it may be electing a leader, for example after kdr has stopped a node that is both
       // broker and controller.
-      const mayReturn = down.filter((node) => !mayPlatformRetry(node)).length * 2 < all.length
+      const mayReturn = all.length - down.filter((node) => !mayPlatformRetry(node)).length >= countMajority(all.length)
       return asSecondFailure(toNodeFailure(`the quorum is lost: ${down.map(describeDownNode).join(', ')}`, mayReturn))
     }
     const quorumProblem = stalled ?? findMetadataLossProof(now)

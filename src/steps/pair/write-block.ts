@@ -379,7 +379,7 @@ export const acceptUnblockedSource = (move: PairMove): Step => {
     guards: [],
     budget: SHORT_BUDGET,
     challenge: () => `${cluster} is unfenced`,
-    ownFlag: () => `--unfenced ${cluster}`,
+    requires: () => ({ unfenced: cluster }),
     resolve: resolveOnPair((now) => {
       const access = judgeWriteAccess(now, 'source')
       if (access === 'down' || access === 'fenced') return { nothing: `${cluster} is ${access}` }

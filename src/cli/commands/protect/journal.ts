@@ -4,10 +4,10 @@
 import type { ProtectDeletions } from '../../../backup/protect/status.ts'
 import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
 import { createGrantApprover } from '../../../engine/approval.ts'
-import type { Gate } from '../../../engine/events.ts'
+import type { AskedGate } from '../../../engine/events.ts'
+import { formatRequirements, requireEffect, toGateFields } from '../../../engine/gate-requirements.ts'
 import { encodeJournalValue } from '../../../engine/journal-values.ts'
 import { errorMessage } from '../../../errors.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import { days, plural } from '../../../units.ts'
@@ -17,10 +17,8 @@ import type { LocalState } from '../../wiring/world.ts'
 import { createInUseLister } from '../backup/prune/in-use.ts'
 
 /** Lists the flags that allow unattended deletions from the backup store `where`. */
-export const listDeleteGrantFlags = (where: string): readonly string[] => [
-  '--allow delete',
-  `--confirm ${shellQuote(where)}`,
-]
+export const listDeleteGrantFlags = (where: string): readonly string[] =>
+  formatRequirements(requireEffect('delete', where))
 
 /** How long kdr writes to one journal before it starts the next. */
 const RUN_LENGTH_MS = days(1)
@@ -40,12 +38,12 @@ export const openProtectDeletions = async (
   if (grants.allow.length === 0 && grants.confirm === null) return null
 
   // The flags answer the question that `kdr backup prune` would ask. Each journal records that answer.
-  const gate: Gate = {
+  const gate: AskedGate = {
     effect: 'delete',
     ask: 'type',
     challenge: where,
     text: [`delete merged archives, old saved states and old chains from ${where} (delete)`],
-    flags: listDeleteGrantFlags(where),
+    ...toGateFields(requireEffect('delete', where)),
   }
 
   const answer = await createGrantApprover(grants, where).ask(gate, invocation.interruption.signal)

@@ -7,7 +7,7 @@ import { formatRunEnding, formatRunObjectives } from '../../../../src/cli/output
 import { clipText, formatTable, loadTextStyle, measureColumns, wrapText } from '../../../../src/cli/output/text.ts'
 import type { Footer } from '../../../../src/cli/screen.ts'
 import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
-import type { Gate, RunEvent } from '../../../../src/engine/events.ts'
+import type { AskedGate, RunEvent } from '../../../../src/engine/events.ts'
 import type { StepPreview } from '../../../../src/engine/step.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { buildVerdict, shortfall } from '../../../../src/model/verdict.ts'
@@ -59,9 +59,10 @@ const preview: StepPreview = {
   changes: ['broker 2 registers again and catches up'],
   commands: ['nohup sh /srv/labs/lab/kafka2/start.sh > /dev/null 2>&1 &'],
 }
-const gate: Gate = {
+const gate: AskedGate = {
   effect: 'restart',
   ask: 'yes',
+  requires: { allow: 'restart' },
   challenge: 'y',
   text: ['start kafka2 (restart, on prod)'],
   flags: ['--allow restart'],
@@ -271,7 +272,7 @@ describe('the output of a run on a terminal', () => {
 
     it('prints a data loss on the screen even if flags approved it without a prompt', () => {
       const loss = '8 records will be lost.'
-      const lossGate: Gate = { ...gate, effect: 'lose-data', loss, text: ['elect broker 2', loss] }
+      const lossGate: AskedGate = { ...gate, effect: 'lose-data', loss, text: ['elect broker 2', loss] }
       expect(
         shown(
           { ...task, type: 'gate.asked', gate: lossGate },

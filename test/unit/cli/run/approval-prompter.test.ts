@@ -6,22 +6,24 @@ import { loadTextStyle } from '../../../../src/cli/output/text.ts'
 import { createPrompter } from '../../../../src/cli/run/approval.ts'
 import { listenForSignals } from '../../../../src/cli/signals.ts'
 import { openTerminal } from '../../../../src/cli/terminal.ts'
-import type { Gate } from '../../../../src/engine/events.ts'
+import type { AskedGate } from '../../../../src/engine/events.ts'
 import type { ChangePlan } from '../../../../src/engine/interaction.ts'
 import type { Effect } from '../../../../src/engine/step.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 
 const style = await loadTextStyle({ colour: false, unicode: true })
-const yes: Gate = {
+const yes: AskedGate = {
   effect: 'restart',
   ask: 'yes',
+  requires: {},
   challenge: 'y',
   text: ['start kafka2 (restart, on prod)'],
   flags: ['--allow restart'],
 }
-const type: Gate = {
+const type: AskedGate = {
   effect: 'stop',
   ask: 'type',
+  requires: {},
   challenge: 'kafka2',
   text: ['stop kafka2 (stop, on prod)'],
   flags: ['--allow stop', '--confirm prod'],
@@ -53,7 +55,7 @@ const atTerminal = (answers: readonly string[], allow: readonly Effect[] = []) =
   return { ...createPrompter({ terminal, style, interruption, host, allow }), interruption, shown: () => shown }
 }
 
-const planOf = (gates: readonly Gate[], more: Partial<ChangePlan> = {}): ChangePlan => ({
+const planOf = (gates: readonly AskedGate[], more: Partial<ChangePlan> = {}): ChangePlan => ({
   done: 0,
   changes: gates.map((gate, at) => ({
     key: `${at}`,
@@ -97,13 +99,13 @@ describe('a y/N approval prompt', () => {
 })
 
 describe('the approval prompts for a list of planned changes', () => {
-  const second: Gate = { ...yes, text: ['start kafka3 (restart, on prod)'] }
-  const later: Gate = { ...yes, text: ['start kafka3 on an empty disk (restart, on prod)'] }
+  const second: AskedGate = { ...yes, text: ['start kafka3 (restart, on prod)'] }
+  const later: AskedGate = { ...yes, text: ['start kafka3 on an empty disk (restart, on prod)'] }
 
   it('appear after a list of all changes, and the answer "a" (all) approves every listed change that needs only a yes or no', async () => {
     const { approver, interruption, shown } = atTerminal([`a${ENTER}`, ENTER, ENTER])
     const { signal } = interruption
-    const change: Gate = { ...yes, effect: 'change', text: ['elect broker 2 (change, on prod)'] }
+    const change: AskedGate = { ...yes, effect: 'change', text: ['elect broker 2 (change, on prod)'] }
     expect(await approver.ask(yes, signal, planOf([yes, second, type, change]))).toMatchObject({ answer: 'a' })
     expect(shown()).toMatch(
       /Plan: 4 changes\n {2}\[5\] start kafka2 \(restart\)\n[\s\S]*Change: start kafka2[\s\S]*a = all 3 that ask y\/N/,
@@ -122,7 +124,10 @@ describe('the approval prompts for a list of planned changes', () => {
     )
   })
 
-  const starts = Array.from({ length: 30 }, (_, at): Gate => ({ ...yes, text: [`start n${at} (restart, on prod)`] }))
+  const starts = Array.from(
+    { length: 30 },
+    (_, at): AskedGate => ({ ...yes, text: [`start n${at} (restart, on prod)`] }),
+  )
 
   it.each([
     ['let the answer "a" approve only the changes that were listed on the screen', [`a${ENTER}`, ENTER], false],
@@ -131,8 +136,8 @@ describe('the approval prompts for a list of planned changes', () => {
     const { approver, interruption, shown } = atTerminal(typed)
     await approver.ask(yes, interruption.signal, planOf([yes, ...starts]))
     expect(shown()).toContain('a = the listed ones')
-    expect(await approver.ask(starts[0] as Gate, interruption.signal)).toMatchObject({ answer: 'a' })
-    expect(await approver.ask(starts[29] as Gate, interruption.signal)).toMatchObject({ approved })
+    expect(await approver.ask(starts[0] as AskedGate, interruption.signal)).toMatchObject({ answer: 'a' })
+    expect(await approver.ask(starts[29] as AskedGate, interruption.signal)).toMatchObject({ approved })
   })
 
   it('list the changes again if the plan has changed, and the answer "a" (all) approves each listed change only once', async () => {
@@ -152,8 +157,8 @@ describe('the approval prompts for a list of planned changes', () => {
   it('shorten a long plan to one screen, but first print the full list of data losses', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
     const losses = Array.from({ length: 200 }, (_, at) => `orders-${at} loses records`)
-    const gate: Gate = { ...type, text: [...type.text, ...losses] }
-    await approver.ask(gate, interruption.signal, planOf([gate, ...Array<Gate>(30).fill(yes), type]))
+    const gate: AskedGate = { ...type, text: [...type.text, ...losses] }
+    await approver.ask(gate, interruption.signal, planOf([gate, ...Array<AskedGate>(30).fill(yes), type]))
     const [before = '', screen = ''] = shown().split('Plan: 32 changes')
     for (const loss of losses) expect(before).toContain(loss)
     expect(screen).toMatch(/27 more \(\? lists them\): 26 restart, 1 stop[\s\S]*more lines[\s\S]*orders-199/)
@@ -162,7 +167,7 @@ describe('the approval prompts for a list of planned changes', () => {
 
   it('show the commands of a change and the safety checks that it passed after the answer "?"', async () => {
     const { approver, interruption, shown } = atTerminal([`?${ENTER}`, `y${ENTER}`])
-    const gate: Gate = { ...yes, commands: ['docker start kafka2'], passed: ['min-isr'] }
+    const gate: AskedGate = { ...yes, commands: ['docker start kafka2'], passed: ['min-isr'] }
     expect((await approver.ask(gate, interruption.signal)).approved).toBe(true)
     expect(shown()).toMatch(/\$ docker start kafka2[\s\S]*min-isr/)
   })
@@ -205,7 +210,7 @@ describe('a confirmation that requires typing a word', () => {
 
 describe('the prompt to accept a data loss', () => {
   const loss = 'The last 6 min will be lost.'
-  const gate: Gate = { ...type, effect: 'lose-data', challenge: '6 min', loss, text: ['restore it', loss, 'more'] }
+  const gate: AskedGate = { ...type, effect: 'lose-data', challenge: '6 min', loss, text: ['restore it', loss, 'more'] }
 
   it('begins by stating what will be lost, and states it only once', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])

@@ -12,11 +12,11 @@ import { type CatalogCache, createCatalogCache } from '../../../../backup/read/c
 import { withDeletionLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
-import type { Gate } from '../../../../engine/events.ts'
+import type { AskedGate } from '../../../../engine/events.ts'
+import { requireEffect, toGateFields } from '../../../../engine/gate-requirements.ts'
 import type { GateAnswer } from '../../../../engine/interaction.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { advise, kdr, type Spelt, spellCommands } from '../../../../model/advice.ts'
-import { shellQuote } from '../../../../model/escaping.ts'
 import { SIGNAL_EXITS } from '../../../../model/verdict.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { formatBytes, type Instant, plural } from '../../../../units.ts'
@@ -117,7 +117,7 @@ const formatDeletions = ({ replaced, chains, loose }: PrunePlan): string => {
 }
 
 /** Builds the question before the deletion. The operator must type the store's location (the `challenge`). */
-const buildPruneGate = (plan: PrunePlan, storeLocation: string): Gate => ({
+const buildPruneGate = (plan: PrunePlan, storeLocation: string): AskedGate => ({
   effect: 'delete',
   ask: 'type',
   challenge: storeLocation,
@@ -126,7 +126,7 @@ const buildPruneGate = (plan: PrunePlan, storeLocation: string): Gate => ({
     listTopicsLosingLastCopy(plan).length > 0 &&
       `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
   ]),
-  flags: ['--allow delete', `--confirm ${shellQuote(storeLocation)}`],
+  ...toGateFields(requireEffect('delete', storeLocation)),
 })
 
 const formatRemovedCounts = (removed: PruneResult['removed']): string => {
@@ -232,7 +232,7 @@ const makePrunePlan = async ({ store, policy, now, cache, listInUse, signal }: P
 
 const askPruneApproval = async (
   invocation: PruneInvocation,
-  gate: Gate,
+  gate: AskedGate,
   storeLocation: string,
 ): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation

@@ -40,10 +40,11 @@ describe.each(['kraft', 'zookeeper'] as const)('three brokers that can only star
       await clock.sleep(seconds(10))
       // Broker 1 leaves the ISR first, and is the only one to keep its disk.
       for (const id of [1, alone, last]) {
-        killSimNode(state, state.broker(id))
+        const node = state.broker(id) ?? expect.unreachable()
+        killSimNode(state, node)
         if (id !== 1) {
           state.disks.delete(id)
-          state.broker(id).disk = 'blank'
+          node.disk = 'blank'
         }
         await clock.sleep(seconds(25))
       }
@@ -68,7 +69,7 @@ it.each([0, 1, 2, 3])(
     const partitions = [0, 1, 2].map((partition) => ({ topic: 'orders', partition }))
     for (const each of partitions) await simulation.write.kafka.append(each, makeRecords(10), NO_ABORT)
     await simulation.clock.sleep(seconds(1))
-    const names = [1, 2, 3].map((id) => simulation.state.broker(id).name)
+    const names = ['kafka1', 'kafka2', 'kafka3']
     getDisasters(simulation).cutPower()
     // Each node keeps the only whole log of one partition.
     for (const each of partitions)

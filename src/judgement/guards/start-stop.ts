@@ -325,7 +325,6 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   const othersNotStopped = nodes.filter(
     ({ state, name }) => state !== 'stopped' && !starting.some((each) => each.name === name),
   )
-  if (startingUnproven.length === 0) return null
 
   const suspects = [...startingUnproven, ...othersNotStopped.filter(({ disk }) => disk !== 'intact')]
   if (suspects.length >= majority) return refuseEmptyMajority(quorum, suspects, startingUnproven.length)

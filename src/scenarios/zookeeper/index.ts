@@ -55,7 +55,7 @@ import {
   valueOrSafeChoice,
 } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
-import { isVoterActive, type KraftView } from '../../model/quorum.ts'
+import { countMajority, isVoterActive, type KraftView } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -252,7 +252,7 @@ const quorumLostRule: DiagnosisRule = {
     if (
       view.kind === 'kraft' &&
       (areAllDown(status) || (status.size === 0 && uninspectedNodes.length > 0)) &&
-      running > controllers.length / 2
+      running >= countMajority(controllers.length)
     )
       return ruleExcluded(
         'zookeeper',

@@ -104,6 +104,67 @@ const loose = (name: string, hours: number, kind: UnlistedArchive['kind'] = 'unf
 
 const four = [...chain('a', 60, 3), ...chain('b', 40, 20), ...chain('c', 20, 3), ...chain('d', 5, 2)]
 
+describe('--forget-chain', () => {
+  const RULE = { keepDays: 10 }
+  const backups = [...chain('old', 60, 2, ['retired']), ...chain('other', 50, 1, ['former']), ...chain('new', 1, 1)]
+  const forgetting = { ...RULE, forgetChains: ['old'] }
+
+  it('deletes only the named chain', () => {
+    const unreadable = [{ name: 'torn', why: 'it is cut off', chain: null }]
+    expect(
+      planPrune(store(backups, { unreadable, loose: [loose('alien', 99, 'foreign')] }), forgetting, NOW),
+    ).toMatchObject({
+      chains: [
+        { name: 'old', action: 'delete' },
+        { name: 'other', action: 'keep' },
+        { name: 'new', action: 'keep' },
+      ],
+      loose: [{ action: 'keep' }],
+      broken: [{ name: 'torn', why: 'it is cut off' }],
+      overdue: [{ name: 'other' }],
+      replaced: [],
+    })
+  })
+
+  it.each([
+    ['a run restores from', { inUse: [{ run: 'r1', backup: 'old' }] }],
+    ['a lease protects', { leased: ['old-1'] }],
+  ])('never deletes a chain that %s', (_, reader) => {
+    expect(() => plan(backups, { ...forgetting, ...reader })).toThrow('--forget-chain old: no chain')
+    expect(going(backups, { ...RULE, ...reader, forget: ['*'] })).toEqual(['other'])
+  })
+})
+
+describe('an old unfinished archive', () => {
+  const decide = (archive: UnlistedArchive, sharded: readonly object[] = []) =>
+    planPrune(store(four, { loose: [archive], sharded: sharded as StoreInventory['sharded'] }), { keepFull: 1 }, NOW)
+      .loose[0]?.action
+  const old = loose('x', 48)
+
+  it('stays for a whole day', () => {
+    expect([24, 25].map((hours) => decide(loose('x', hours)))).toEqual(['keep', 'delete'])
+  })
+
+  it('stays while its store has archived it', () => {
+    expect(
+      decide({
+        ...old,
+        parts: old.parts.map((part) => ({ ...part, archived: { storageClass: 'GLACIER', isThawing: false } })),
+      }),
+    ).toBe('keep')
+  })
+
+  it('stays while its own shards may still come', () => {
+    expect(decide(old, [{ name: 'x', since: NOW - 2 * DAY }])).toBe('keep')
+    expect(
+      decide(old, [
+        { name: 'x', since: NOW - 30 * DAY },
+        { name: 'y', since: NOW },
+      ]),
+    ).toBe('delete')
+  })
+})
+
 describe('planning which backup chains to prune', () => {
   it('keeps a chain while its newest backup is within the retention period', () => {
     expect(going(four, { keepDays: 30 })).toEqual(['a'])

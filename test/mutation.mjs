@@ -1,0 +1,103 @@
+// Breaks each condition of the safety code in turn with Stryker, and checks that the unit tests beside that code fail.
+//
+//   npm run test:mutation [-- FILE...] [--fresh]
+//
+// It repeats only what has changed since its last run, unless --fresh is given. Stryker is installed into .cache.
+import { spawnSync } from 'node:child_process'
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { parseArgs } from 'node:util'
+
+const STRYKER_VERSION = '9.6.1'
+const MIN_CAUGHT_PERCENT = 90
+
+const SOURCES = [
+  'src/judgement/guards/*.ts',
+  'src/judgement/quorum/voters.ts',
+  'src/engine/{approval,gate-requirements}.ts',
+  'src/backup/prune/plan.ts',
+]
+
+/** Stryker's mutators that change no condition. What remains: tests, comparisons, `&&`, `||`, `??`, `!` and booleans. */
+const OTHER_MUTATORS = [
+  'ArithmeticOperator',
+  'ArrayDeclaration',
+  'ArrowFunction',
+  'AssignmentOperator',
+  'BlockStatement',
+  'MethodExpression',
+  'ObjectLiteral',
+  'OptionalChaining',
+  'Regex',
+  'StringLiteral',
+  'UnaryOperator',
+  'UpdateOperator',
+]
+
+const root = path.join(import.meta.dirname, '..')
+const home = path.join(root, '.cache', `stryker-${STRYKER_VERSION}`)
+const stryker = path.join(home, 'node_modules/@stryker-mutator/core/bin/stryker.js')
+const [copy, report] = [path.join(home, 'project'), path.join(home, 'report.json')]
+
+const run = (program, args, cwd) => {
+  const { status } = spawnSync(program, args, { cwd, stdio: 'inherit' })
+  if (status !== 0) process.exit(status ?? 1)
+}
+
+const { values, positionals } = parseArgs({ options: { fresh: { type: 'boolean' } }, allowPositionals: true })
+
+if (!existsSync(stryker)) {
+  const packages = ['core', 'vitest-runner'].map((name) => `@stryker-mutator/${name}@${STRYKER_VERSION}`)
+  // Without its peers, the runner finds the project's own vitest.
+  run(
+    'npm',
+    ['install', '--no-save', '--no-audit', '--no-fund', '--legacy-peer-deps', '--prefix', home, ...packages],
+    root,
+  )
+}
+
+// Stryker changes this copy in place. Its own sandbox needs TypeScript's JavaScript API, which TypeScript 7 lacks.
+rmSync(copy, { recursive: true, force: true })
+mkdirSync(copy)
+for (const name of ['package.json', 'src', 'test/mutation.config.mjs', 'test/helpers', 'test/simulated', 'test/unit'])
+  cpSync(path.join(root, name), path.join(copy, name), { recursive: true })
+if (values.fresh) rmSync(report, { force: true })
+
+const settings = {
+  testRunner: 'vitest',
+  vitest: { configFile: 'test/mutation.config.mjs', related: false },
+  mutate: positionals.length > 0 ? positionals : SOURCES,
+  mutator: { excludedMutations: OTHER_MUTATORS },
+  inPlace: true,
+  disableTypeChecks: false,
+  concurrency: 1,
+  // A timeout counts as caught, so a busy machine must not cause one.
+  timeoutMS: 60_000,
+  incremental: true,
+  incrementalFile: report,
+  reporters: ['progress-append-only'],
+}
+writeFileSync(path.join(copy, 'stryker.config.json'), JSON.stringify(settings))
+process.env.NODE_COMPILE_CACHE = path.join(home, 'compiled')
+run(process.execPath, [stryker, 'run'], copy)
+
+const isCaught = ({ status }) => status === 'Killed' || status === 'Timeout'
+
+const describeSurvivor = (source, { location: { start, end }, replacement }) => {
+  const line = source.split('\n')[start.line - 1]
+  const original = line.slice(start.column - 1, start.line === end.line ? end.column - 1 : undefined)
+  return `  ${start.line}: ${original}  ->  ${replacement.replace(/\s+/g, ' ')}`
+}
+
+const all = []
+for (const [file, { source, mutants }] of Object.entries(JSON.parse(readFileSync(report, 'utf8')).files)) {
+  const tried = mutants
+    .filter(({ status }) => status !== 'Ignored')
+    .sort((a, b) => a.location.start.line - b.location.start.line)
+  all.push(...tried)
+  console.log(`${file}: ${tried.filter(isCaught).length} of ${tried.length} caught`)
+  for (const mutant of tried) if (!isCaught(mutant)) console.log(describeSurvivor(source, mutant))
+}
+const percent = (100 * all.filter(isCaught).length) / all.length
+console.log(`${all.filter(isCaught).length} of ${all.length} mutated conditions caught (${percent.toFixed(1)} %)`)
+process.exitCode = percent >= MIN_CAUGHT_PERCENT ? 0 : 1

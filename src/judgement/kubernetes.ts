@@ -3,6 +3,7 @@
 import { compact, groupBy, unique } from '../collections.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isKnownTrue } from '../model/known.ts'
+import { formatKubectlAt } from '../model/location.ts'
 import type { ManagingTool } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PlatformPermission } from '../ports/platform.ts'
@@ -80,7 +81,7 @@ const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[
   if (target.platform !== 'kubernetes') return []
 
   const prefix = 'kdr cannot tell whether an operator manages the topics'
-  const advice = 'if one does (kubectl get kafkatopics), pause it first'
+  const advice = `if one does (${formatKubectlAt(target, 'get kafkatopics')}), pause it first`
   if (!nodes.known) return [`${prefix}: ${nodes.why}; ${advice}`]
 
   const brokers = nodes.value.filter(({ roles }) => roles.includes('broker'))

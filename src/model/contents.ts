@@ -155,6 +155,8 @@ export interface GroupDescription {
 export interface GroupProgress {
   readonly group: string
   readonly state: string
+  /** Set for a group of the streams protocol, which kafka-consumer-groups does not show. */
+  readonly isStreams?: true
   readonly partitions: readonly {
     readonly topic: string
     readonly partition: number

@@ -32,6 +32,7 @@ const BOOTSTRAP_TOOLS = [
   'kafka-acls',
   'kafka-delete-records',
   'kafka-consumer-groups',
+  'kafka-streams-groups',
   'kafka-broker-api-versions',
   'kafka-console-producer',
   'kafka-console-consumer',
@@ -39,8 +40,24 @@ const BOOTSTRAP_TOOLS = [
 /** This tool takes the brokers' address as a setting of its producer, after `--producer-props`. */
 const PERF_TEST_TOOL = 'kafka-producer-perf-test'
 
-/** Adds the brokers' address to a tool's arguments if it needs one. The tool must be able to reach `brokers`. */
-export const addBootstrapArgs = (tool: string, args: readonly string[], brokers: string): readonly string[] => {
+/**
+ * Escapes the name after `--topic` where the tool reads it as a regular expression. Otherwise the deletion of
+ * `orders.v1` would also delete `orders-v1`. The dot is the only special character that a topic's name can have.
+ */
+export const escapeTopicPatterns = (tool: string, args: readonly string[]): readonly string[] =>
+  tool === 'kafka-get-offsets' || (tool === 'kafka-topics' && !args.includes('--create'))
+    ? args.map((arg, at) => (args[at - 1] === '--topic' ? arg.replaceAll('.', '\\.') : arg))
+    : args
+
+/** apache/kafka-native has no tools. Returns the image of the same version that has them, or null for other images. */
+export const findToolImage = (image: string): string | null => {
+  const [, repository, tag = ''] = /^((?:.*\/)?apache\/kafka)-native(:[^@]+)?(?:@.*)?$/.exec(image) ?? []
+  return repository === undefined ? null : `${repository}${tag}`
+}
+
+/** Escapes a tool's topic, and adds the brokers' address if it needs one. The tool must be able to reach `brokers`. */
+export const completeToolArgs = (tool: string, given: readonly string[], brokers: string): readonly string[] => {
+  const args = escapeTopicPatterns(tool, given)
   if (tool === PERF_TEST_TOOL) return [...args, `bootstrap.servers=${brokers}`]
   return !BOOTSTRAP_TOOLS.includes(tool) || args.some((arg) => BOOTSTRAP_FLAGS.includes(arg.split('=', 1)[0] ?? ''))
     ? args

@@ -92,6 +92,8 @@ export interface CanaryResult {
 }
 
 export interface GroupInfo {
+  /** Only the list of a single coordinator has it. */
+  readonly protocolType?: string
   readonly id: string
   readonly state: string
 }

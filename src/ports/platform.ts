@@ -85,14 +85,14 @@ export interface PlatformCommands {
   format(node: string, clusterId: string, hasData?: boolean): string | null
   /**
    * The command line of a Kafka tool on this platform: `tool` is the script without .sh, and reads `input` from
-   * /dev/stdin.
+   * /dev/stdin. It runs on any broker, or on `node` if it needs that node's files.
    */
-  kafka(tool: string, args: readonly string[], input?: KafkaToolInput): string
+  kafka(tool: string, args: readonly string[], input?: KafkaToolInput, node?: string): string
   /** Whether those commands bring their own login. Omitted: never. */
   hasKafkaLogin?(): boolean
 }
 
-/** Returns a kubectl command with the cluster's namespace, and with its context if the user has chosen one. */
+/** Returns a kubectl command with the cluster's namespace and context. */
 export const formatKubectl = ({ cli }: PlatformCommands, args: string): string => cli?.(args) ?? `kubectl ${args}`
 
 /**

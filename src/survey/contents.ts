@@ -164,6 +164,7 @@ export const readAccessAndGroups = async (
 }
 
 export interface GroupCommits extends Pick<GroupProgress, 'group' | 'state'> {
+  readonly protocolType?: string | undefined
   readonly offsets: readonly CommittedOffset[]
 }
 
@@ -189,9 +190,10 @@ export const addLogExtents = async (
     await Promise.all([readInto(starts, 'log-start'), readInto(ends, 'high-watermark')])
   }
 
-  return groups.map(({ group, state, offsets }) => ({
+  return groups.map(({ group, state, protocolType, offsets }) => ({
     group,
     state,
+    ...(protocolType === 'streams' && { isStreams: true }),
     partitions: offsets.map((commit) => ({
       topic: commit.topic,
       partition: commit.partition,

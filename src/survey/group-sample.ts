@@ -35,7 +35,7 @@ const listGroups = async ({ kafka, isIncluded }: GroupSampleScope, signal: Abort
   return {
     groups: lists.flatMap(({ endpoint, list: listing }): LocatedGroup[] =>
       listing.known
-        ? listing.value.groups.flatMap(({ id, state }) => (isIncluded(id) ? [{ id, state, endpoint }] : []))
+        ? listing.value.groups.flatMap((group) => (isIncluded(group.id) ? [{ ...group, endpoint }] : []))
         : [],
     ),
     loading: lists.flatMap(({ id, list: listing }) => (listing.known && listing.value.isLoading ? [id] : [])),
@@ -63,10 +63,10 @@ const fetchCommits = async (scope: GroupSampleScope, groups: readonly LocatedGro
         return
       }
 
-      for (const { id, state } of some) {
+      for (const { id, state, protocolType } of some) {
         const offsets = answers.value.get(id)
         if (offsets?.known) {
-          commits.set(id, { group: id, state, offsets: offsets.value })
+          commits.set(id, { group: id, state, protocolType, offsets: offsets.value })
           offsetCount += offsets.value.length
         } else reasons.set(id, offsets?.why ?? 'the answer lacks the group')
       }

@@ -9,7 +9,7 @@ import { withCommandConfig } from '../../src/cli/wiring/compose-world.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { ensureKafkaJars, requireJava } from '../../src/lab/kafka-runtime.ts'
 import { getToolClasses, KAFKA_RELEASES } from '../../src/lab/versions.ts'
-import { addBootstrapArgs, formatToolInput } from '../../src/model/kafka-tools.ts'
+import { completeToolArgs, formatToolInput } from '../../src/model/kafka-tools.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { PlatformCommands } from '../../src/ports/platform.ts'
 import type { ReadPorts } from '../../src/ports/world.ts'
@@ -31,7 +31,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 /** One command of each form: the same options with other values count once. */
 const printed = new Map<string, readonly string[]>()
 const keep: PlatformCommands['kafka'] = (tool, args, input) => {
-  const words = [tool, ...addBootstrapArgs(tool, args, NOWHERE)]
+  const words = [tool, ...completeToolArgs(tool, args, NOWHERE)]
   const form = words.filter((word, at) => at === 0 || word.startsWith('--')).join(' ')
   if (printed.has(form)) return words.join(' ')
   const file = path.join(folder, `input-${printed.size}`)

@@ -4,7 +4,7 @@
 import { compact } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import { findToolImage, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
 import { mapKnown } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import type { NodeRef, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
@@ -164,7 +164,7 @@ const buildDockerCommands = (
     },
     // The images' own entrypoints format an empty disk.
     format: () => null,
-    kafka: (tool, args, input) => {
+    kafka: (tool, args, input, node) => {
       const [broker] = listRunning('broker')
       const { snapshot } = last()
       const addresses = snapshot && broker ? listServiceAddresses(snapshot, broker) : []
@@ -174,11 +174,17 @@ const buildDockerCommands = (
       const zookeeper = listRunning('zookeeper').flatMap(({ env, roles, service }) =>
         listNodeAddresses(env, roles, service),
       )
-      const command = [resolveToolPath(tool, broker), ...addServerArgs(tool, args, bootstrap, zookeeper.join(','))]
+      const name = node ?? broker?.name ?? 'BROKER'
+      const container = last().all.find((each) => each.name === name) ?? broker
+      const image = findToolImage(container?.inspected.Config.Image ?? '')
+      const command = [
+        image ? `/opt/kafka/bin/${tool}.sh` : resolveToolPath(tool, container),
+        ...addServerArgs(tool, args, bootstrap, zookeeper.join(',')),
+      ]
       const exec = formatDocker(
-        'exec',
+        image ? 'run' : 'exec',
         ...(input === undefined ? [] : ['-i']),
-        broker?.name ?? 'BROKER',
+        ...(image ? ['--rm', '--network', `container:${name}`, '--volumes-from', `${name}:ro`, image] : [name]),
         ...KAFKA_TOOL_ENV_PREFIX,
       )
       return pipeToolInput(`${exec} ${command.map(shellQuote).join(' ')}`, input)

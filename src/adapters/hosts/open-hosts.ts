@@ -90,11 +90,12 @@ const buildHostsCommands = (hosts: readonly string[], lastNodes: () => readonly 
             node.unit.file,
           ])
     },
-    kafka: (tool, args, input) => {
+    kafka: (tool, args, input, node) => {
       const broker = lastNodes().find(({ roles, unit }) => roles.includes('broker') && unit?.process != null)
       const servers = lastNodes().flatMap(({ roles, view }) =>
         roles.includes('zookeeper') ? view.addresses.slice(0, 1) : [],
       )
+      const place = lastNodes().find(({ view }) => view.name === node) ?? broker
       const toolArgs = addServerArgs(
         tool,
         args,
@@ -102,7 +103,7 @@ const buildHostsCommands = (hosts: readonly string[], lastNodes: () => readonly 
         servers.join(',') || 'ZOOKEEPER:2181',
       )
       return pipeToolInput(
-        formatSshCommand(broker?.host ?? hosts[0] ?? 'BROKER', [resolveToolPath(tool, broker), ...toolArgs]),
+        formatSshCommand(place?.host ?? hosts[0] ?? 'BROKER', [resolveToolPath(tool, place), ...toolArgs]),
         input,
       )
     },

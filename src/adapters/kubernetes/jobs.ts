@@ -24,7 +24,7 @@ import {
   STARTED_BY_ANNOTATION,
   type WorkerStartProblem,
 } from './job-pods.ts'
-import { createKubectlFormatter, type KubectlFormatter } from './kubectl-commands.ts'
+import { createKubectlFormatter, type KubectlFormatter, toCommandTarget } from './kubectl-commands.ts'
 import { nullIfNotFound } from './objects.ts'
 import type { KubernetesSettings } from './open-kubernetes.ts'
 import { checkKubePermissions } from './permissions.ts'
@@ -382,7 +382,7 @@ const readNamespacePolicy = async (
 export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
   const client = openKubeClient(settings)
   const { batch, call, namespace } = client
-  const kubectl = createKubectlFormatter(settings)
+  const kubectl = createKubectlFormatter(toCommandTarget(client))
 
   return {
     permissions: (signal) => checkKubePermissions(client, 'workers', signal),

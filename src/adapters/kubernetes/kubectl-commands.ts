@@ -1,7 +1,14 @@
 // Builds the kubectl commands that kdr prints for the user.
 import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, findLoginOption, KAFKA_TOOL_ENV_PREFIX, pipeToolInput } from '../../model/kafka-tools.ts'
+import {
+  completeToolArgs,
+  findLoginOption,
+  findToolImage,
+  KAFKA_TOOL_ENV_PREFIX,
+  pipeToolInput,
+} from '../../model/kafka-tools.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import type { Millis } from '../../units.ts'
 import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
@@ -50,7 +57,7 @@ export interface KubectlTarget extends CommandTarget {
  */
 const getToolScript = (tool: string, { image = '', startScript }: Partial<KubectlNode> = {}): string => {
   // Strimzi's image is also recognised by its start script, because a company's registry may rename it.
-  if (startScript === '/opt/kafka/kafka_run.sh' || /(?:^|\/)apache\/kafka(?:-native)?[:@]/.test(image))
+  if (startScript === '/opt/kafka/kafka_run.sh' || /(?:^|\/)apache\/kafka(?:-native)?(?:[:@]|$)/.test(image))
     return `/opt/kafka/bin/${tool}.sh`
   if (/strimzi/.test(image)) return `bin/${tool}.sh`
   return /bitnami/.test(image) ? `${tool}.sh` : tool
@@ -72,12 +79,7 @@ export const listClusterFlags = (
 export const createKubectlFormatter =
   (target: CommandTarget): KubectlFormatter =>
   (command, scope = 'namespace') =>
-    compact([
-      'kubectl',
-      scope !== 'cluster' && `-n ${shellQuote(target.namespace)}`,
-      ...listClusterFlags(target),
-      command,
-    ]).join(' ')
+    formatKubectlAt({ location: scope === 'cluster' ? { ...target, namespace: null } : target }, command)
 
 export type ClientTarget = Pick<KubeClient, 'namespace' | 'context' | 'kubeconfig' | 'inCluster'>
 
@@ -148,12 +150,21 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
     // The images' own entrypoints format an empty disk.
     format: () => null,
     hasKafkaLogin: () => Boolean(kubectl.getToolLogin?.()),
-    kafka: (tool, args, input) => {
-      const [pod, broker] = anyBroker()
-      const program = [...KAFKA_TOOL_ENV_PREFIX, getToolScript(tool, broker)]
-      const toolArgs = addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092')
+    kafka: (tool, args, input, node) => {
+      const [brokerPod, broker] = anyBroker()
+      const pod = node ?? brokerPod
+      const host = kubectl.getLastNodes().get(pod)
+      const image = findToolImage(host?.image ?? '')
+      const place =
+        image === null
+          ? `${pod}${containerFlag(host)}`
+          : `kafka-tools --rm --quiet --restart=Never --image=${shellQuote(image)} --command`
+      const program = [...KAFKA_TOOL_ENV_PREFIX, getToolScript(tool, host)]
+      const toolArgs = completeToolArgs(tool, args, broker?.address ?? 'kafka-service:9092')
       const exec = (hasStdin: boolean, argv: readonly string[]): string =>
-        format(`exec ${hasStdin ? '-i ' : ''}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`)
+        format(
+          `${image ? 'run' : 'exec'} ${hasStdin || image ? '-i ' : ''}${place} -- ${argv.map(shellQuote).join(' ')}`,
+        )
 
       const [login, option, hasInput] = [kubectl.getToolLogin?.(), findLoginOption(tool, args), input !== undefined]
       if (!login || option === null) return pipeToolInput(exec(hasInput, [...program, ...toolArgs]), input)

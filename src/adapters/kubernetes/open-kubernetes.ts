@@ -41,7 +41,7 @@ import {
 } from './disks/disk-pod.ts'
 import { replaceVolumeClaims } from './disks/replace-claims.ts'
 import type { KubeconfigChoice } from './kubeconfig-files.ts'
-import { buildKubectlCommands, createKubectlScope, type KubectlNode } from './kubectl-commands.ts'
+import { buildKubectlCommands, createKubectlScope, type KubectlNode, toCommandTarget } from './kubectl-commands.ts'
 import { openKubeDialer, withoutLoopback } from './network/dial.ts'
 import { execInPod } from './network/exec.ts'
 import { checkKubePermissions } from './permissions.ts'
@@ -66,20 +66,29 @@ import { readNamespaceEvents, takeKubeSnapshot } from './read/snapshot.ts'
 import { identifyManifests } from './read/unlabelled.ts'
 import { readKubeManifests } from './rebuild/manifests.ts'
 import { type KubeRebuild, openKubeRebuild } from './rebuild/open-rebuild.ts'
+import { findRegistryReplicas } from './registry-replicas.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
 import { probeHang } from './strimzi/hang-probe.ts'
 import { createStrimziWriter, prepareStrimziStart } from './strimzi/operator-writer.ts'
 import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
-const computeScaleUp = ({ name, statefulSet, deployment }: ExpectedPod): KubectlNode['scale'] => {
+const computeScaleUp = (entry: ExpectedPod, manifests?: readonly string[]): KubectlNode['scale'] => {
+  const { name, statefulSet, deployment } = entry
+  const declared = findRegistryReplicas(entry, manifests)
   if (statefulSet === null)
-    return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: 0, currentFirst: 0 }
+    return {
+      kind: 'deployment',
+      name: deployment?.metadata?.name ?? name,
+      replicas: declared,
+      first: 0,
+      currentFirst: 0,
+    }
   const { first, replicas } = getOrdinalRange(statefulSet)
   const range = extendOrdinalRange({ first, replicas }, { name })
   return {
     kind: 'statefulset',
     name: statefulSet.metadata?.name ?? '',
-    replicas: range.replicas,
+    replicas: Math.max(range.replicas, declared),
     first: range.first,
     currentFirst: first,
   }
@@ -88,14 +97,19 @@ const computeScaleUp = ({ name, statefulSet, deployment }: ExpectedPod): Kubectl
 const formatHeldStart = ({ heldDown, commands }: NodeOperator): string =>
   `${commands.unpause}  # starts all held nodes${heldDown === 'alone' ? '; kdr starts only those of this step' : ''}`
 
-const toKubectlNode = (node: ClusterNode, entry: ExpectedPod | undefined): KubectlNode => ({
+const toKubectlNode = (
+  node: ClusterNode,
+  entry: ExpectedPod | undefined,
+  manifests?: readonly string[],
+): KubectlNode => ({
   container: entry?.container?.name ?? null,
   image: entry?.container?.image ?? '',
   startScript: entry?.container?.args?.[0],
   isBroker: node.roles.includes('broker'),
   running: node.state.known && node.state.value === 'running',
   address: node.addresses[0] ?? null,
-  scale: entry?.absent?.reason === 'ScaledDown' && entry.strimzi === undefined ? computeScaleUp(entry) : null,
+  scale:
+    entry?.absent?.reason === 'ScaledDown' && entry.strimzi === undefined ? computeScaleUp(entry, manifests) : null,
   ...(node.operator?.heldDown != null && { start: formatHeldStart(node.operator) }),
 })
 
@@ -156,7 +170,9 @@ const createKubeReader = (
     onRoster(listed.roster)
     const members = await listener.arrange(listed, signal)
     const entries = new Map(listed.roster.map((entry) => [entry.name, entry]))
-    lastNodes = new Map(members.map((node) => [node.name, toKubectlNode(node, entries.get(node.name))]))
+    lastNodes = new Map(
+      members.map((node) => [node.name, toKubectlNode(node, entries.get(node.name), settings.deployment)]),
+    )
     return members
   }
 
@@ -276,7 +292,7 @@ const createKubeWriter = (
         await prepareStrimziStart(client, fresh, signal)
         return fresh.entry
       }
-      return startNodePod(client, findToStart, ref, signal)
+      return startNodePod(client, findToStart, ref, signal, settings.deployment)
     },
     operator: createStrimziWriter(client, findWithClaims),
     replaceVolumes: async (name, claims, signal) =>
@@ -370,6 +386,8 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly listeners?: ListenerChoice
   /** The configured applications. kdr needs permissions in their namespaces. */
   readonly applications?: readonly string[]
+  /** The configured manifests. */
+  readonly deployment?: readonly string[]
   readonly readSavedNodes?: RoleSelectors['readSavedNodes']
 }
 
@@ -377,8 +395,10 @@ export interface KubernetesSettings extends KubeconfigChoice {
  * Opens a cluster on Kubernetes, without connecting yet. Throws the usage error `bad-selector`, and those of
  * `openKubeClient`.
  */
-export const openKubernetes = (settings: KubernetesSettings): PlatformReader & PlatformWriter => {
-  const client = openKubeClient(settings)
+export const openKubernetes = (given: KubernetesSettings): PlatformReader & PlatformWriter => {
+  const client = openKubeClient(given)
+  // Printed commands name the context, also if it is only the current one.
+  const settings = { ...given, ...toCommandTarget(client) }
   const inspector = openPodInspector(client, settings.requestTimeout)
   const dialer = openKubeDialer(client)
   const listener = openListenerSource(

@@ -11,6 +11,7 @@ import { extendOrdinalRange, type NodeRole } from '../../model/node.ts'
 import { GRACEFUL_STOP_MS, type NodeRef } from '../../ports/platform.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { KubeClient } from './client.ts'
+import { formatClientKubectl } from './kubectl-commands.ts'
 import { toWorkloadRef } from './objects.ts'
 import {
   getMainContainerStatus,
@@ -25,6 +26,7 @@ import {
 } from './read/pods.ts'
 import { isStuckOnOldRevision } from './read/rollouts.ts'
 import { type ExpectedPod, getOrdinalRange, hasStatefulRole } from './read/roster.ts'
+import { findRegistryReplicas } from './registry-replicas.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange, withRolloutPartition } from './workload-writes.ts'
 
@@ -84,14 +86,14 @@ export const deleteExactPod = (
   return requestPodDeletion(client, name, body, signal).then(() => true, onCode(false, 'conflict', 'not-found'))
 }
 
-const notStoppedError = (pod: V1Pod, waited: Millis): KdrError => {
+const notStoppedError = (client: KubeClient, pod: V1Pod, waited: Millis): KdrError => {
   const { nodeName } = pod.spec ?? {}
   return new KdrError(
     `pod ${pod.metadata?.name} is still being deleted ${formatDuration(waited)} after kdr deleted it`,
     {
       code: 'not-stopped',
       hint:
-        `its kubelet has not confirmed the end of the pod: kubectl get node ${nodeName ?? ''}; ` +
+        `its kubelet has not confirmed the end of the pod: ${formatClientKubectl(client, `get node ${nodeName ?? ''}`, 'cluster')}; ` +
         'force-delete the pod only if that Kubernetes node is certainly off',
     },
   )
@@ -112,7 +114,7 @@ const waitForPodGone = async (
   const isGone = (current: V1Pod | null) => current?.metadata?.uid !== uid
   const last = await pollPod(client, name, isGone, { every: POLL_INTERVAL_MS, timeout, signal })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} is gone`, timeout, last.error)
-  if (!isGone(last.pod)) throw notStoppedError(pod, timeout)
+  if (!isGone(last.pod)) throw notStoppedError(client, pod, timeout)
 }
 
 const podUnstableError = (name: string): KdrError =>
@@ -243,10 +245,10 @@ const STUCK_TIMEOUT_MS: Millis = 20_000
  */
 const MAX_SCALE_ATTEMPTS = 10
 
-const notStartedError = (name: string, waitReason: string, waited: Millis): KdrError =>
+const notStartedError = (client: KubeClient, name: string, waitReason: string, waited: Millis): KdrError =>
   new KdrError(`pod ${name} did not start within ${formatDuration(waited)}: ${waitReason}`, {
     code: 'start-failed',
-    hint: `see more: kubectl describe pod ${shellQuote(name)}`,
+    hint: `see more: ${formatClientKubectl(client, `describe pod ${shellQuote(name)}`)}`,
   })
 
 /** Waits for a scaling request, and returns false if the workload had changed meanwhile. */
@@ -258,6 +260,7 @@ const scaleToInclude = (
   client: KubeClient,
   statefulSet: V1StatefulSet,
   node: Pick<ExpectedPod, 'name'>,
+  atLeast: number,
   signal: AbortSignal,
 ): Promise<boolean> => {
   const before = getOrdinalRange(statefulSet)
@@ -265,7 +268,7 @@ const scaleToInclude = (
   const workload = toWorkloadRef('StatefulSet', statefulSet)
   return tryScale(
     range.first === before.first
-      ? scaleKubeWorkload(client, workload, range.replicas, signal)
+      ? scaleKubeWorkload(client, workload, Math.max(range.replicas, atLeast), signal)
       : setOrdinalRange(client, workload, range, signal),
   )
 }
@@ -295,7 +298,7 @@ const waitForPodStart = async (
   })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
   const { started, waits } = getPodStartProgress(last.pod, before)
-  if (!started) throw notStartedError(name, waits, last.waited)
+  if (!started) throw notStartedError(client, name, waits, last.waited)
 }
 
 /**
@@ -345,6 +348,7 @@ export const startNodePod = async (
   readEntry: () => Promise<ExpectedPod>,
   ref: NodeRef,
   signal: AbortSignal,
+  manifests?: readonly string[],
 ): Promise<void> => {
   for (let attempt = 0; attempt < MAX_SCALE_ATTEMPTS; attempt += 1) {
     const { pod, statefulSet, deployment, absent, roles } = await readEntry()
@@ -360,14 +364,14 @@ export const startNodePod = async (
 
     // The pod does not exist. If its workload is scaled down, kdr scales it up, and tries again if that has changed
     // meanwhile. Any other missing pod is about to be created, so kdr only waits.
+    const atLeast = findRegistryReplicas({ roles, deployment, statefulSet }, manifests)
     if (deployment !== null) {
-      // kdr cannot wait for a Deployment's pod by name, because it gets a new one. It scales to 1, since the former
-      // number of replicas is unknown and one instance can serve.
-      if (await tryScale(scaleKubeWorkload(client, toWorkloadRef('Deployment', deployment), 1, signal))) return
+      // kdr cannot wait for a Deployment's pod by name, because it gets a new one.
+      if (await tryScale(scaleKubeWorkload(client, toWorkloadRef('Deployment', deployment), atLeast, signal))) return
     } else if (
       statefulSet === null ||
       absent?.reason !== 'ScaledDown' ||
-      (await scaleToInclude(client, statefulSet, ref, signal))
+      (await scaleToInclude(client, statefulSet, ref, atLeast, signal))
     )
       return waitForPodStart(client, ref.name, null, signal)
   }

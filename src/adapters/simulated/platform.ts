@@ -5,7 +5,8 @@ import { pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
-import { pipeToolInput } from '../../model/kafka-tools.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { escapeTopicPatterns, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import {
   type ClusterNode,
@@ -145,7 +146,14 @@ const buildCommands = (cluster: SimCluster): PlatformCommands => ({
   restart: (node, grace) => `(simulated) restart ${node} within ${formatDuration(grace)}`,
   reconnect: (node) => `(simulated) reconnect ${node}`,
   format: (node, clusterId) => `(simulated) format ${node} for ${clusterId}`,
-  kafka: (tool, args, input) => pipeToolInput([`${tool}.sh`, ...args].join(' '), input),
+  kafka: (tool, args, input) =>
+    pipeToolInput(
+      [
+        `${tool}.sh`,
+        ...escapeTopicPatterns(tool, args).map((arg) => (arg.includes('\\') ? shellQuote(arg) : arg)),
+      ].join(' '),
+      input,
+    ),
 })
 
 /** Returns the node that `ref` names. Throws `member-changed` if it has started or stopped since kdr saw it. */

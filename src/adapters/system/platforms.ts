@@ -5,7 +5,7 @@ import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { parseFolderTopic } from '../../model/disks.ts'
-import { addBootstrapArgs } from '../../model/kafka-tools.ts'
+import { completeToolArgs } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus, NodeRole, NodeVolume } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
@@ -96,7 +96,7 @@ export const addServerArgs = (
   brokers: string,
   zookeeper: string,
 ): readonly string[] => {
-  if (tool !== 'zookeeper-shell') return addBootstrapArgs(tool, args, brokers)
+  if (tool !== 'zookeeper-shell') return completeToolArgs(tool, args, brokers)
   return /:\d+/.test(args[0] ?? '') ? args : [zookeeper, ...args]
 }
 

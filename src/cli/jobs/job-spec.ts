@@ -10,6 +10,7 @@ import type { PlatformSettings } from '../../config/load.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { formatKubectlAt, type PlatformLocation } from '../../model/location.ts'
 import { KDR_CONTAINER_NAME, type NamespacePolicy } from '../../ports/workers.ts'
 import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -57,6 +58,8 @@ export const isInClusterRequested = ({ options }: PodInvocation): boolean => {
 export type KubernetesManifest = Readonly<Record<string, unknown>>
 
 export interface KdrPodSettings {
+  /** Omitted for printed manifests, which the operator may apply anywhere. */
+  readonly location?: PlatformLocation | undefined
   readonly namespace: string
   /** The service account of pods that read the cluster, and the name of their configuration. */
   readonly account: string
@@ -294,10 +297,18 @@ export const buildKdrPodSettings = (
 }
 
 /** Returns the command that creates the pods' Secret, or null if they need none. kdr never prints the Secret. */
-export const formatCreateSecretCommand = ({ namespace, secret, config: { options } }: KdrPodSettings): string | null =>
+export const formatCreateSecretCommand = ({
+  namespace,
+  secret,
+  location,
+  config: { options },
+}: KdrPodSettings): string | null =>
   options.length === 0
     ? null
-    : `kubectl -n ${namespace} create secret generic ${shellQuote(secret)} ${options.join(' ')}`
+    : formatKubectlAt(
+        { location: { ...location, namespace } },
+        `create secret generic ${shellQuote(secret)} ${options.join(' ')}`,
+      )
 
 /** If a worker ends with one of these exits, another attempt would end the same way, so the whole Job fails at once. */
 const NON_RETRYABLE_EXITS: readonly ExitName[] = [

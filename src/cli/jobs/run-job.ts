@@ -14,7 +14,6 @@ import type { Invocation } from '../invocation.ts'
 import { getFollowJobCommand } from '../output/run-messages.ts'
 import { createCommandRunId, openCommandJournal } from '../run/command-journal.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
-import { locatePlatform } from '../wiring/location.ts'
 import { abortAfter } from '../wiring/timeouts.ts'
 import { type LocalState, openLocalState, resolveChosenCluster } from '../wiring/world.ts'
 import { detachOrDeleteJob, type JobTask } from './follow-job.ts'
@@ -167,7 +166,7 @@ export const startAndFollowJob = async <T>(
   const { interruption, options } = invocation
   const { signal } = interruption
   const { job, jobs, localState, chosen } = context
-  const { namespace } = jobs.settings
+  const { namespace, location } = jobs.settings
   const command = `kdr ${task.commandPath.slice(0, 2).join(' ')}`
   const follow = formatFollowCommand(task.commandPath, chosen, job)
   if (options.follow === undefined)
@@ -185,7 +184,6 @@ export const startAndFollowJob = async <T>(
   try {
     interruption.setBackgroundWork(`Job ${job}`)
     if (options.follow === undefined) {
-      const location = await locatePlatform(chosen.settings.platform, invocation.env)
       if (location) jobs.note(`Where: ${formatLocation(location)}`)
       await jobs.start(job, task)
       jobs.note(`Job ${job} runs ${command} in ${plural(task.workers, 'pod')} of namespace ${namespace}`)

@@ -6,6 +6,7 @@ import type { JobRunner } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { requireJobPermissions } from '../run/permissions.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
+import { locatePlatform } from '../wiring/location.ts'
 import { abortAfter } from '../wiring/timeouts.ts'
 import { type LocalState, openClusterJobRunner, openLocalState } from '../wiring/world.ts'
 import {
@@ -143,9 +144,13 @@ export const openJobSupervisor = async (
   if (runner === null) throw usageError(`${chosen.name} does not run on Kubernetes`, request.hint)
 
   try {
-    await requireJobPermissions(chosen.name, runner, interruption.signal)
+    const location = await locatePlatform(chosen.settings.platform, env)
+    await requireJobPermissions(chosen.name, runner, interruption.signal, location)
     const namespacePolicy = request.onlyFollows || request.isRebuild ? null : await runner.policy(interruption.signal)
-    const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, namespacePolicy)
+    const settings = {
+      ...buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT, namespacePolicy),
+      location,
+    }
     if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal, !request.isRebuild)
 
     const refreshSettings = async (): Promise<KdrPodSettings> => {

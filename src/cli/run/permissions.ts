@@ -5,6 +5,7 @@ import { KdrError } from '../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { isKnownFalse } from '../../model/known.ts'
+import { formatKubectlAt, type PlatformLocation } from '../../model/location.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import { splitLines } from '../output/text.ts'
@@ -122,6 +123,7 @@ export const requireJobPermissions = async (
   cluster: string,
   jobs: Pick<JobRunner, 'permissions'>,
   signal: AbortSignal,
+  location?: PlatformLocation,
 ): Promise<void> => {
   const missing = listMissingPermissions(await jobs.permissions(signal))
   if (canRunJobsWithout(missing)) return
@@ -133,6 +135,6 @@ export const requireJobPermissions = async (
   ]
   const hint =
     'ask an administrator to apply it and to bind it: ' +
-    'kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME'
+    formatKubectlAt({ location }, 'create rolebinding kdr-missing --role=kdr-missing --user=NAME')
   throw new KdrError(lines.join('\n'), { code: 'permission-missing', exit: 'refused', hint, lines })
 }

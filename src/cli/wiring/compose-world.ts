@@ -103,13 +103,13 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
   const commandConfig = clientInputs?.librdkafka === true ? JAVA_CLIENT_PROPERTIES : file
   if (tls === null && sasl === null) return commands
   const bootstrapPorts = new Set(bootstrap.flatMap(findPorts))
-  const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
+  const kafka: PlatformCommands['kafka'] = (tool, args, input, node) => {
     const option = findLoginOption(tool, args)
-    const withoutLogin = commands.kafka(tool, args, input)
+    const withoutLogin = commands.kafka(tool, args, input, node)
     const usesOtherPort = bootstrapPorts.size > 0 && !findPorts(withoutLogin).some((port) => bootstrapPorts.has(port))
     return usesOtherPort || option === null || commands.hasKafkaLogin?.() === true
       ? withoutLogin
-      : commands.kafka(tool, [option, commandConfig, ...args], input)
+      : commands.kafka(tool, [option, commandConfig, ...args], input, node)
   }
   return { ...commands, kafka }
 }
@@ -162,8 +162,8 @@ const MAX_COMMAND_CHARS = 4095
  */
 export const withInputFiles = (commands: PlatformCommands, folder: string): PlatformCommands => ({
   ...commands,
-  kafka: (tool, args, input) => {
-    const command = commands.kafka(tool, args, input)
+  kafka: (tool, args, input, node) => {
+    const command = commands.kafka(tool, args, input, node)
     if (input === undefined || command.length <= MAX_COMMAND_CHARS) return command
     const text = formatToolInput(input)
     const file = join(folder, `${tool}-${createHash('sha256').update(text).digest('hex').slice(0, 12)}`)
@@ -228,6 +228,7 @@ const openPlatform = async (
       listeners,
       requestTimeout,
       applications: settings.rebuild?.applications.map(({ name }) => name) ?? [],
+      deployment,
       readSavedNodes: readSavedWorkloads,
       connection: { ...settings, onSecrets: terminal.registerSecrets },
     })

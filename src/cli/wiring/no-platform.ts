@@ -6,7 +6,7 @@ import { buildOnReadOptions } from '../../adapters/system/streams.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, asNext, formatKdrCommand, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
+import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
 import { type ClusterNode, toKafkaIdentity } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
@@ -41,7 +41,7 @@ const buildManualCommands = (bootstrap: readonly string[]): PlatformCommands => 
     format: () => null,
     kafka: (tool, args, input) =>
       pipeToolInput(
-        [`${tool}.sh`, ...addBootstrapArgs(tool, args, bootstrap.join(','))].map(shellQuote).join(' '),
+        [`${tool}.sh`, ...completeToolArgs(tool, args, bootstrap.join(','))].map(shellQuote).join(' '),
         input,
       ),
   }

@@ -10,6 +10,7 @@ import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { valueForDisplay } from '../../model/known.ts'
 import {
   formatPartition,
   getEffectiveMinIsr,
@@ -20,7 +21,7 @@ import {
 } from '../../model/partitions.ts'
 import type { OpenTransaction, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { listFailedLogDirs } from '../brokers/status.ts'
+import { isBrokerUp, listFailedLogDirs } from '../brokers/status.ts'
 import { evidenceFor, joinTruncated, joinTruncatedBy, sortIds } from '../findings.ts'
 import { brokerStopGuards } from '../guards/start-stop.ts'
 import { describeMissingEpochs } from '../loss/tiering.ts'
@@ -310,10 +311,12 @@ const checkUnderReplicated = (survey: Survey): RuleResult => {
   return explainUnderReplicated(survey, ruleMatches(AT_RISK, because, survey.partitions.by, brokers))
 }
 
-const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction): Message => {
+const adviseTransactionAbort = ({ partition: name, openSince }: OpenTransaction, survey: Survey): Message => {
+  const broker = valueForDisplay(survey.brokers, []).find(({ id }) => isBrokerUp(survey, id))
+  const address = broker?.endpoint ?? 'BROKER'
   const { topic, partition } = parsePartition(name)
   const target = `--topic ${shellQuote(topic)} --partition ${partition}`
-  return advise`end it: ${shellLine(`kafka-transactions abort ${target} --start-offset ${openSince}`)}`
+  return advise`end it: ${shellLine(`kafka-transactions --bootstrap-server ${shellQuote(address)} abort ${target} --start-offset ${openSince}`)}`
 }
 
 const checkHangingTransactions = (survey: Survey): RuleResult => {
@@ -328,7 +331,12 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   const [first] = hanging
   if (first !== undefined) {
     const match = ruleMatches(AT_RISK, describeHangingTransactions(hanging), transactions.by)
-    return { ...match, scenario: 'partitions', byHand: adviseTransactionAbort(first), doNot: [NO_USELESS_RESTART] }
+    return {
+      ...match,
+      scenario: 'partitions',
+      byHand: adviseTransactionAbort(first, survey),
+      doNot: [NO_USELESS_RESTART],
+    }
   }
 
   const [unclear] = listHangingTransactions(transactions.value)

@@ -247,7 +247,7 @@ const findIdleGroups = (positions: readonly CommittedPosition[], commands: Kafka
  */
 const findStalledGroups = (
   watched: readonly WatchedPosition[],
-  { watchedSince }: ClientView,
+  { groups, watchedSince }: ClientView,
   commands: KafkaCommands,
 ): ClientFinding | null => {
   const stalled = watched.filter(
@@ -257,12 +257,15 @@ const findStalledGroups = (
   if (first === undefined) return null
 
   const names = listGroupNames(stalled)
+  const isStreams = groups.known && groups.value.groups.some((each) => each.group === first.group && each.isStreams)
   return {
     kind: 'group-stalled',
     names,
     text: `consumer group ${describeStall(first, stalled)}${describeOtherGroups(names)}`,
     advice: 'Unless its consumers commit that rarely, read their logs or restart them. This shows their hosts:',
-    command: commands.kafka('kafka-consumer-groups', ['--describe', '--group', first.group]),
+    command: isStreams
+      ? commands.kafka('kafka-streams-groups', ['--describe', '--members', '--group', first.group])
+      : commands.kafka('kafka-consumer-groups', ['--describe', '--group', first.group]),
   }
 }
 

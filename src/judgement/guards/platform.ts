@@ -134,7 +134,7 @@ const checkKubernetesNode = ({ name, nodeTrouble, machine }: ClusterNode): Guard
   // A login for one namespace may never read Kubernetes nodes.
   if (!nodeTrouble.known || nodeTrouble.value === null) return null
   const where = valueForDisplay(machine, null) ?? 'its Kubernetes node'
-  const instead = `repair ${where} first (kubectl uncordon, if it was cordoned)`
+  const instead = `repair ${where} first (uncordon it, if it was cordoned)`
   return buildForcibleRefusal('RETURN', `${name} could not return to ${where}: ${nodeTrouble.value}`, [name], instead)
 }
 

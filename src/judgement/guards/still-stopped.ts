@@ -2,6 +2,7 @@
 // A person or a tool such as Argo CD may have started them again, and kdr cannot see whether such a tool is paused.
 import { unique } from '../../collections.ts'
 import type { Guard } from '../../engine/step.ts'
+import { advise, joinAdvice, kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import { adviseToolPause } from '../../model/node.ts'
@@ -50,8 +51,8 @@ export const stillStoppedGuard = (getSide: (now: Survey) => Survey | null): Guar
         .filter(({ pause }) => pause !== null)
       const instead = [
         ...unique(tools.map(adviseToolPause)),
-        `stop ${joinTruncatedNames(restarted)}, then resume the run`,
+        advise`stop ${joinTruncatedNames(restarted)}, then resume the run: ${kdr('runs', 'resume')}`,
       ]
-      return buildForcibleRefusal('still-stopped', because, listNames(restarted), instead.join('; '))
+      return buildForcibleRefusal('still-stopped', because, listNames(restarted), joinAdvice(instead, '; '))
     },
   })

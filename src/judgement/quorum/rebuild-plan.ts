@@ -22,6 +22,7 @@ import type {
   RecordedPartition,
 } from '../../model/formats/metadata-log.ts'
 import { isKnownAs } from '../../model/known.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { type ClusterNode, findCommonSetting } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { countMajority } from '../../model/quorum.ts'
@@ -109,7 +110,7 @@ const planIdentity = (target: NodeCopy, clusterId: string, voters: readonly Meta
 }
 
 /** Returns why this node cannot get the copy, or null if it can. */
-export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<never> | null => {
+export const findInstallObstacle = ({ target }: Survey, { node, copy }: NodeCopy): StepResolution<never> | null => {
   const [whyUnreadable] = node.volumes.flatMap(({ state }) => (state.known ? [] : [state.why]))
   if (
     whyUnreadable !== undefined &&
@@ -125,7 +126,7 @@ export const findInstallObstacle = ({ node, copy }: NodeCopy): StepResolution<ne
   if (lostClaim !== undefined && node.operator === undefined)
     return {
       blocked: `the volume of claim ${lostClaim} no longer exists, so no pod can mount it`,
-      hint: `kubectl -n NAMESPACE delete pvc ${shellQuote(lostClaim)}; then run this again`,
+      hint: `${formatKubectlAt(target, `delete pvc ${shellQuote(lostClaim)}`)}; then run this again`,
     }
   return copy.unwritable === null
     ? null
@@ -300,7 +301,10 @@ export const planQuorumRebuild = (
   const controllers = copies.filter(({ node }) => isController(node))
   const targets = [...copies.filter(({ node }) => chosen.diverged.includes(node)), ...controllers]
   const voters = chosen.copy.voters ?? listConfiguredVoters(allNodes)
-  const [obstacle] = compact([...targets.map(findInstallObstacle), findUnmatchedVoter(controllers, voters)])
+  const [obstacle] = compact([
+    ...targets.map((each) => findInstallObstacle(now, each)),
+    findUnmatchedVoter(controllers, voters),
+  ])
   if (obstacle !== undefined) return obstacle
 
   const { corrections, uncleanOff, lost, outside } = planIsrs(now, content, indexDisks(allNodes, targets, voters))

@@ -7,6 +7,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown } from '../../model/known.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { type ClusterNode, listStrandedVolumes, type NodeState } from '../../model/node.ts'
 import {
   countMajority,
@@ -345,8 +346,10 @@ const classifyLostQuorum = ({
   }
 }
 
-const adviseEmptyingEnsemble = (statefulSets: readonly string[]): string => {
-  const commands = statefulSets.map((name) => `kubectl -n NAMESPACE scale statefulset ${shellQuote(name)} --replicas=0`)
+const adviseEmptyingEnsemble = ({ target }: Survey, statefulSets: readonly string[]): string => {
+  const commands = statefulSets.map((name) =>
+    formatKubectlAt(target, `scale statefulset ${shellQuote(name)} --replicas=0`),
+  )
   return (
     `stop ZooKeeper (${commands.join(' && ') || 'with the tools of its platform'}), ` +
     'move version-2 aside on each of its volumes so that the disk is empty, then run this again'
@@ -371,7 +374,7 @@ const classifyForeignEnsemble = (
   const statefulSets = unique(compact(restartedByPlatform.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinTruncatedNames(quorum.members)} must not run while kdr replaces the data with a copy`,
-    hint: adviseEmptyingEnsemble(statefulSets),
+    hint: adviseEmptyingEnsemble(now, statefulSets),
   }
 }
 

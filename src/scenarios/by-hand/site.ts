@@ -3,7 +3,7 @@
 // `ANY_SITE`, which has placeholders in capitals for the names, and one command for each platform.
 import { compact } from '../../collections.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { addBootstrapArgs, pipeToolInput } from '../../model/kafka-tools.ts'
+import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -79,7 +79,7 @@ const deletePod = (node: string): string => `delete pod ${node} --grace-period=$
 export const buildPlainKafkaCommand =
   (bootstrap: string): PageSite['kafka'] =>
   (tool, args, input) =>
-    pipeToolInput(toShellLine([tool, ...addBootstrapArgs(tool, args, bootstrap)]), input)
+    pipeToolInput(toShellLine([tool, ...completeToolArgs(tool, args, bootstrap)]), input)
 
 export const ANY_SITE: PageSite = {
   mayHaveZooKeeper: true,

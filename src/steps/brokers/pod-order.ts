@@ -17,6 +17,7 @@ import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay, valueOr } from '../../model/known.ts'
+import { formatKubectlAt } from '../../model/location.ts'
 import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
@@ -177,7 +178,7 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> =>
       listMissingPods(now, target).map((name) => {
         const losses = recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
         const instead =
-          `kubectl -n NAMESPACE scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
+          `${formatKubectlAt(now.target, `scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0`)}, ` +
           'then start the recovery again: kdr then starts one pod at a time'
         const refusals = [
           ...checkNodesStartingTogether(now, [name]),

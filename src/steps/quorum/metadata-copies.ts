@@ -241,7 +241,7 @@ export const compareMetadataCopies = (reader: CopyReader): Decision<CopyComparis
       if (unmounted.length === 0) return result as StepResolution<never>
 
       const [unwritable] = compact(
-        listReadCopies(all).map((each) => isController(each.node) && findInstallObstacle(each)),
+        listReadCopies(all).map((each) => isController(each.node) && findInstallObstacle(now, each)),
       )
       const summary = `kdr chooses a copy when it has mounted the volume claims of ${joinTruncated(unmounted)}`
       // The run reports this doubt only if it has not planned the rebuild itself later, that is, after a resume.

@@ -170,11 +170,13 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
           '--controller-directory-id',
           gone,
         ]),
-        commands.kafka('kafka-metadata-quorum', [
-          '--command-config',
-          `<properties file of ${member}>`,
-          'add-controller',
-        ]),
+        // The tool reads the new directory id from the disk of the node on which it runs.
+        commands.kafka(
+          'kafka-metadata-quorum',
+          ['--command-config', `<properties file of ${member}>`, 'add-controller'],
+          undefined,
+          member,
+        ),
       ],
     }),
     act: async (world, { id, gone, fresh, listeners }, signal) => {
@@ -203,7 +205,7 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
         return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
       const text =
         `the old vote of ${member} is removed and the new one is missing: ` +
-        'add it with kafka-metadata-quorum --command-config <its properties file> add-controller'
+        `on ${member} itself, run kafka-metadata-quorum --bootstrap-server BROKER --command-config ITS_PROPERTIES add-controller`
       return { state: 'not-started', detail: text, fatalReason: text }
     },
   })

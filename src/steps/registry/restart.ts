@@ -36,7 +36,6 @@ import {
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import { isKnownTrue, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
@@ -47,10 +46,8 @@ import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
 /** Returns the command that repairs Kafka: the diagnosed recovery, or else one that shows the topic. */
-const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, topic: string): Message =>
-  next.length > 0 && verdict !== 'schema-registry'
-    ? formatKdrCommand(nameNextCommand(next, now))
-    : `kafka-topics --describe --topic ${shellQuote(topic)}`
+const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, describeTopic: string): Message =>
+  next.length > 0 && verdict !== 'schema-registry' ? formatKdrCommand(nameNextCommand(next, now)) : describeTopic
 
 const REGISTRY_DEPENDENCIES =
   'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
@@ -70,7 +67,13 @@ export const checkRegistryDependencies = (): Step =>
       const topic = getRegistryView(now)?.topic ?? '_schemas'
       const problem = findDependencyProblem(now)
       if (problem === null) return { target: { topic } }
-      const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), now, topic)
+      const hint =
+        problem.instead ??
+        formatRepairCommand(
+          world.diagnose(now),
+          now,
+          world.platform.commands.kafka('kafka-topics', ['--describe', '--topic', topic]),
+        )
       if (problem.lacksData) return { unknown: problem.because, hint }
       const repairFirst = problem.instead === undefined ? 'repair Kafka first, and ' : ''
       return { blocked: `${problem.because}: ${repairFirst}do not restart the registry`, hint }

@@ -60,7 +60,7 @@ describe('warnings about Kubernetes operators that manage topics', () => {
       : undefined
     expect(listTopicOperatorWarnings({ ...survey, members: UNKNOWN_VALUE }, [])).toEqual([
       expect.stringMatching(
-        /kdr cannot tell whether an operator manages the topics: the port timed out; .*kubectl get kafkatopics/,
+        /kdr cannot tell whether an operator manages the topics: the port timed out; .*kubectl -n NAMESPACE get kafkatopics/,
       ),
     ])
     expect(listTopicOperatorWarnings(changeNode(survey, broker ?? '', { owner: UNKNOWN_VALUE }), [])).toEqual([

@@ -5,6 +5,7 @@ import { compact } from '../../../collections.ts'
 import { KdrError, onCode, onKdrError, usageError } from '../../../errors.ts'
 import { parseServerProperties } from '../../../model/formats/java-properties.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { getResource } from '../resources.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from './request.ts'
@@ -119,7 +120,7 @@ export const readBitnamiListener = async (
         `Secret ${passwordSecret} does not exist, or has no password for ${username} in ${PASSWORDS_KEY}`,
         {
           code: 'no-kafka-login',
-          hint: `kubectl -n ${client.namespace} describe secret ${passwordSecret}`,
+          hint: formatClientKubectl(client, `describe secret ${passwordSecret}`),
         },
       )
 

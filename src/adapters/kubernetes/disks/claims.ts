@@ -180,10 +180,10 @@ const readLastResizeEvent = async (client: KubeClient, name: string, signal: Abo
   return last === undefined ? null : { text: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }
 }
 
-const notGrownError = (name: string, why: string): KdrError =>
+const notGrownError = (client: KubeClient, name: string, why: string): KdrError =>
   new KdrError(`volume claim ${name} has not grown: ${why}`, {
     code: 'not-grown',
-    hint: advise`kubectl describe pvc ${shellQuote(name)} shows more. ${kdr('runs', 'resume')} continues once it has grown`,
+    hint: advise`${formatClientKubectl(client, `describe pvc ${shellQuote(name)}`)} shows more. ${kdr('runs', 'resume')} continues once it has grown`,
   })
 
 const waitForGrowth = async (
@@ -202,13 +202,14 @@ const waitForGrowth = async (
     if (bytes >= targetBytes && (!pending || waited >= timeouts.mounted)) return true
 
     const failure = getResizeFailure(claim)
-    if (failure !== null) throw notGrownError(name, failure)
+    if (failure !== null) throw notGrownError(client, name, failure)
 
     if (waited < timeouts.failing) return false
     const event = await readLastResizeEvent(client, name, signal)
-    if (event?.failed === true) throw notGrownError(name, event.text)
+    if (event?.failed === true) throw notGrownError(client, name, event.text)
     if (waited >= timeouts.total)
       throw notGrownError(
+        client,
         name,
         `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.text}`}`,
       )
@@ -216,7 +217,9 @@ const waitForGrowth = async (
   }
 
   const sleep = (duration: Millis) =>
-    systemClock.sleep(duration, signal).catch(() => Promise.reject(notGrownError(name, 'kdr has stopped waiting')))
+    systemClock
+      .sleep(duration, signal)
+      .catch(() => Promise.reject(notGrownError(client, name, 'kdr has stopped waiting')))
   await poll({ ...systemClock, sleep }, hasGrown, { until: Boolean, every: GROW_POLL_INTERVAL_MS })
 }
 

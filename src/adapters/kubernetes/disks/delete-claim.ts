@@ -6,6 +6,7 @@ import { poll } from '../../../ports/retry.ts'
 import { minutes } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { nullIfNotFound } from '../objects.ts'
 import { listResources } from '../resources.ts'
 
@@ -37,6 +38,6 @@ export const deleteVolumeClaim = async (
   if (await poll(systemClock, isGone, { until: Boolean, every: POLL_INTERVAL_MS, timeout: minutes(2), signal })) return
   throw new KdrError(`volume claim ${name} still exists 2 min after kdr deleted it`, {
     code: 'not-removed',
-    hint: `kubectl -n ${client.namespace} describe pvc ${name} shows which pod or finalizer keeps it`,
+    hint: `${formatClientKubectl(client, `describe pvc ${name}`)} shows which pod or finalizer keeps it`,
   })
 }

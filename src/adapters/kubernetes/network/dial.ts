@@ -248,10 +248,10 @@ const createPodResolver = (client: KubeClient) => {
       if (podPort !== null) return podPort
     }
     if (host !== '' && !isClusterDnsName(host)) return null
-    throw new KdrError(
-      `${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`,
-      { code: NO_SUCH_NAME },
-    )
+    // The caller names the address. With one text for all, it can list the addresses of a stopped cluster together.
+    throw new KdrError(`its host is not the name of a pod or service, seen from namespace ${client.namespace}`, {
+      code: NO_SUCH_NAME,
+    })
   }
 }
 

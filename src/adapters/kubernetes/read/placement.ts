@@ -205,7 +205,8 @@ const explainContainerCreating = (
   now: Instant,
 ): PodWaitReason => {
   const events = statusReason.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
-  const warning = findLastWarning(events)
+  // The pod has a Kubernetes node by now, so the scheduler's complaints are over.
+  const warning = findLastWarning(events.filter(({ reason }) => reason !== 'FailedScheduling'))
   if (warning === undefined) return statusReason
   return (
     explainAttaching(events, warning, now) ?? {

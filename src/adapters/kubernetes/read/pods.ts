@@ -26,6 +26,7 @@ import {
 } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { nullIfNotFound } from '../objects.ts'
 import { getResource, requestPodLog } from '../resources.ts'
 import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS, kubeOutcomeUnknownError, withRequestTimeout } from '../retry.ts'
@@ -379,7 +380,7 @@ export const findPodStartFailure = async (
   if (waiting?.reason !== undefined && PULL_ERROR_PATTERN.test(waiting.reason))
     return new KdrError(`${name} has no image: ${waiting.message ?? waiting.reason}`, {
       code: 'image-missing',
-      hint: `kubectl -n ${client.namespace} describe pod ${name}`,
+      hint: formatClientKubectl(client, `describe pod ${name}`),
     })
   if (status === undefined || status.restartCount < MAX_STARTUP_RESTARTS) return null
 

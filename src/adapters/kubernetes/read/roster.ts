@@ -404,6 +404,8 @@ const describeNotCreated = (
 
 const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, hasClaims: boolean): PodWaitReason => {
   const pod = `${statefulSet.metadata?.name}-${ordinal}`
+  if (!statefulSet.spec?.volumeClaimTemplates?.length && !hasClaims)
+    return { reason: 'ScaledDown', message: `${formatReplicas(statefulSet)}, too few for ${pod}` }
   const claimsState = hasClaims ? 'still exist' : 'are gone'
   return {
     reason: 'ScaledDown',
@@ -437,7 +439,14 @@ const listAbsentEntries = (
   const ordinalsWithClaims = listVisibleObjects(claims).flatMap(({ metadata }) =>
     parseClaimOrdinal(statefulSet, metadata?.name ?? ''),
   )
+  // A registry has no claims that would show it at 0 replicas. Its first pod stands for all of them.
+  const isScaledDownRegistry =
+    roles.join() === 'schema-registry' &&
+    statefulSet.spec?.replicas === 0 &&
+    statefulSet.metadata?.uid !== undefined &&
+    getDeclaredReplicas(statefulSet) !== 0
   const ordinals = new Set([
+    ...listOrdinals(statefulSet, isScaledDownRegistry ? 1 : 0),
     ...desiredOrdinals,
     ...ordinalsWithClaims,
     ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet)),

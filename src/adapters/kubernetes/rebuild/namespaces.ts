@@ -80,7 +80,10 @@ export const waitForNamespaceDeletion = (
 ): Promise<unknown> =>
   poll(systemClock, () => readNamespace(client, name, signal), {
     until: (namespace) => namespace?.metadata?.deletionTimestamp === undefined,
-    onWait: () => report?.(`namespace ${name} is Terminating: kubectl describe namespace shows what is left`),
+    onWait: () =>
+      report?.(
+        `namespace ${name} is Terminating: ${formatClientKubectl(client, `describe namespace ${name}`, 'cluster')} shows what is left`,
+      ),
     every: seconds(1),
     signal,
   })

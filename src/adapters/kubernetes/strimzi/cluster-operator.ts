@@ -8,6 +8,7 @@ import { poll } from '../../../ports/retry.ts'
 import { formatDuration, minutes, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import { toWorkloadRef } from '../objects.ts'
 import { getPodName, isPodReady } from '../read/pods.ts'
 import { listResources, listVisibleObjects, requestPodDeletion } from '../resources.ts'
@@ -129,6 +130,6 @@ export const restartClusterOperator = async (client: KubeClient, operator: V1Dep
 
   throw new KdrError(`Deployment ${name} has no ready pod after ${formatDuration(START_TIMEOUT_MS)}`, {
     code: 'start-failed',
-    hint: `kubectl -n ${namespace} describe pod -l ${OPERATOR_SELECTOR}`,
+    hint: formatClientKubectl(operatorClient, `describe pod -l ${OPERATOR_SELECTOR}`),
   })
 }

@@ -8,6 +8,7 @@ import type { ClusterNode } from '../../../model/node.ts'
 import { type KubeListener, type ListenerRequest, NO_LISTENER } from '../access/request.ts'
 import { formatUsers, noKafkaUserError, readSecretData, type SecretData, type ToolLogin } from '../access/secrets.ts'
 import type { KubeClient } from '../client.ts'
+import { getKubectlScope, type KubectlFormatter } from '../kubectl-commands.ts'
 import { type ExpectedPod, getPodTemplate } from '../read/roster.ts'
 import { isStrimziInstalled, listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
 
@@ -151,6 +152,7 @@ const getConfiguredUserName = ({ tls, sasl }: ListenerRequest): string | undefin
 const loginMissingError = (why: string, hint: string): KdrError => new KdrError(why, { code: 'no-kafka-login', hint })
 
 interface StrimziLookup {
+  readonly kubectl: KubectlFormatter
   readonly request: ListenerRequest
   readonly kafka: KafkaWithListeners
   /** The KafkaUsers, or null if kdr may not list them. */
@@ -187,7 +189,7 @@ const readUser = async (lookup: StrimziLookup) => {
   const hint =
     login === null
       ? `name a KafkaUser with a certificate or password from Strimzi; ${formatUsers(listUserNames(lookup))}`
-      : `wait until the User Operator has created it: kubectl -n ${kafka.metadata.namespace} get kafkauser ${name}`
+      : `wait until the User Operator has created it: ${lookup.kubectl(`get kafkauser ${name}`)}`
   return { login, data: null, problem: loginMissingError(`Secret ${secret} of user ${name} ${state}`, hint) }
 }
 
@@ -196,7 +198,10 @@ const readUser = async (lookup: StrimziLookup) => {
  * renewal, with the Kafka's status, which needs no permission for Secrets. If the listener has its own certificate,
  * that is trusted instead.
  */
-const readListenerCa = async ({ request, kafka, readSecret }: StrimziLookup, listener: StrimziListenerSpec) => {
+const readListenerCa = async (
+  { request, kafka, readSecret, kubectl }: StrimziLookup,
+  listener: StrimziListenerSpec,
+) => {
   const ownCertificate = listener.configuration?.brokerCertChainAndKey
   const location = ownCertificate
     ? { secret: ownCertificate.secretName, key: ownCertificate.certificate }
@@ -213,7 +218,7 @@ const readListenerCa = async ({ request, kafka, readSecret }: StrimziLookup, lis
   )
   const ca = [...inSecret.map(([, text]) => text), ...inStatus].join('\n')
 
-  const hint = `wait until the operator has created it: kubectl -n ${kafka.metadata.namespace} get kafka`
+  const hint = `wait until the operator has created it: ${kubectl('get kafka')}`
   const problem = loginMissingError(`Secret ${location.secret} with the CA does not exist`, hint)
   return ca === '' ? { ca: null, location, problem } : { ca, location }
 }
@@ -224,12 +229,12 @@ const describeListeners = (listeners: readonly StrimziListenerSpec[]): string =>
 /** Builds the error that says why no listener accepts kdr's login. */
 const explainNoListener = (lookup: StrimziLookup, listeners: readonly StrimziListenerSpec[]): KdrError => {
   const { request, kafka, users } = lookup
-  const { name, namespace } = kafka.metadata
+  const { name } = kafka.metadata
   const candidates = listUserNames(lookup, compact(listeners.map(({ authentication }) => authentication?.type)))
   if (request.kafkaUser === undefined && request.sasl === null && !request.tls?.cert) {
     const otherwise =
       users === null
-        ? `add --kafka-user NAME; kubectl -n ${namespace} get kafkausers lists the names`
+        ? `add --kafka-user NAME; ${lookup.kubectl('get kafkausers')} lists the names`
         : 'create a KafkaUser and name it with --kafka-user, or add --command-config client.properties'
     return noKafkaUserError(`Kafka ${name}`, candidates, otherwise)
   }
@@ -358,7 +363,13 @@ export const readStrimziListener = async (
     return nullIfForbidden(readSecretData(client, name, signal))
   }
 
-  const resolved = await resolveListener({ request, kafka, users: users as KafkaUserWithLogin[] | null, readSecret })
+  const resolved = await resolveListener({
+    request,
+    kafka,
+    users: users as KafkaUserWithLogin[] | null,
+    readSecret,
+    kubectl: getKubectlScope(client).kubectl,
+  })
   // A Secret that kdr may not read looks like a missing one, so the refusal is reported instead.
   return withReads(
     hasCode(resolved.problem, 'no-kafka-login') ? { ...resolved, problem: refusals[0] ?? resolved.problem } : resolved,

@@ -17,6 +17,7 @@ import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
 import { releaseManagedFields } from '../field-managers.ts'
 import { HELM_RELEASE_ANNOTATION } from '../helm.ts'
+import { formatClientKubectl } from '../kubectl-commands.ts'
 import {
   createKubeObject,
   deleteKubeObject,
@@ -132,7 +133,7 @@ const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
     if ((await findObject(client, namespace, signal))?.metadata.deletionTimestamp === undefined) return null
     for (const topic of await listClusterObjects(client, 'KafkaTopic', signal))
       await removeTopicFinalizer(rebuild, topic)
-    return `namespace ${client.namespace} is Terminating: kubectl describe namespace shows what is left`
+    return `namespace ${client.namespace} is Terminating: ${formatClientKubectl(client, `describe namespace ${client.namespace}`, 'cluster')} shows what is left`
   })
 
   const [saved = namespace] = listSavedObjects(source, 'Namespace')

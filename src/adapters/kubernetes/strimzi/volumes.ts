@@ -115,7 +115,7 @@ export const judgeKeptVolumes = (facts: KeptVolumeFacts): KeptVolumes => {
   if (rivalVolumes !== undefined)
     return refuse(
       `${rivalVolumes.map(getVolumeName).join(' and ')} both belonged to ${claim}`,
-      'kubectl get pv shows their age; name the volume that the node no longer used: --gone VOLUME',
+      `${kubectl('get pv', 'cluster')} shows their age; name the volume that the node no longer used: --gone VOLUME`,
     )
 
   const claimsOnOtherVolumes = claims.filter(({ metadata, spec }) =>

@@ -41,7 +41,7 @@ const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
   process: 'check the state file, and whether this user may read the processes',
   docker: 'check that the engine answers (docker info), and DOCKER_HOST or the context',
   hosts: 'check that ssh reaches the hosts without a password, and systemctl there shows the services',
-  kubernetes: 'check the context and the API server (kubectl cluster-info), and whether kdr may list pods',
+  kubernetes: 'check the context and the API server, and whether kdr may list pods',
   simulated: 'a simulated cluster needs no fix',
 }
 
@@ -88,7 +88,7 @@ const checkRolesKnown = (survey: Survey): readonly DoctorFinding[] => {
 export const checkPlatformVisible = ({ members, target }: Survey): readonly DoctorFinding[] =>
   members.known
     ? [checkNodeWorkloads(members.value), ...checkOperators(members.value)]
-    : [PLATFORM.unknown(members.why, PLATFORM_ACCESS_HINTS[target.platform])]
+    : [PLATFORM.unknown(members.why, members.hint ?? PLATFORM_ACCESS_HINTS[target.platform])]
 
 /**
  * Checks whether a managed service offers the requests that backups and restores need. Returns no finding for Apache

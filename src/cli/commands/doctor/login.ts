@@ -5,6 +5,7 @@ import { listMissingPermissions, renderRole } from '../../../judgement/kubernete
 import { REBUILD_LOGIN_FIX, type RebuildLoginVerdict } from '../../../judgement/rebuild-login.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import type { PlatformReader } from '../../../ports/platform.ts'
+import { formatKubectl } from '../../../ports/platform.ts'
 import { formatMissingPermissions } from '../../run/permissions.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
@@ -16,7 +17,7 @@ const SECRETS_ROLE = 'kdr-secrets'
  * configuration.
  */
 export const checkDeclaredLogin = async (
-  platform: Pick<PlatformReader, 'listener' | 'permissions'>,
+  platform: Pick<PlatformReader, 'listener' | 'permissions' | 'commands'>,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> => {
   // `reads` are the Kubernetes objects that kdr must read to learn the login. `problem` is why it may not connect.
@@ -29,9 +30,10 @@ export const checkDeclaredLogin = async (
   if (missing.length > 0) {
     // Print the whole Role, not only the missing rules, because it replaces an earlier one of that name.
     const role = renderRole(SECRETS_ROLE, permissions[0]?.namespace ?? null, permissions)
+    const bind = formatKubectl(platform.commands, `create rolebinding ${SECRETS_ROLE} --role=${SECRETS_ROLE}`)
     const fix =
       "ask an administrator to apply this Role and to bind it to kdr's account " +
-      `(kubectl create rolebinding ${SECRETS_ROLE} --role=${SECRETS_ROLE} --user=…, or --serviceaccount=…):\n${role}`
+      `(${bind} --user=…, or --serviceaccount=…):\n${role}`
     return [{ ...check.fail(formatMissingPermissions(missing), fix), required: problem !== null }]
   }
   if (problem !== null) return [check.fail(problem.message, problem.hint)]

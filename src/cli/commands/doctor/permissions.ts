@@ -12,6 +12,7 @@ import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { isKnownFalse, type Known, valueOrSafeChoice } from '../../../model/known.ts'
+import { formatKubectlAt } from '../../../model/location.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
 import type { AclOperations, AuthorizedOperations } from '../../../ports/kafka-backup.ts'
@@ -337,7 +338,7 @@ export const checkJobPermissions = async (
 
 /** Checks the permissions that a recovery needs on the platform. Returns no finding if it needs none. */
 export const checkPlatformPermissions = async (
-  { ports }: World,
+  { ports, location }: World,
   signal: AbortSignal,
 ): Promise<readonly DoctorFinding[]> => {
   const ask = (scope: 'everything' | 'operator') => ports.platform.permissions(scope, signal)
@@ -367,9 +368,14 @@ export const checkPlatformPermissions = async (
 
   const toFinding = missingRequired.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
   const where = missing.some(({ isForApplications }) => isForApplications) ? ' in the namespace of the Role' : ''
+  const namespace = missingRequired[0]?.namespace
+  const bind = formatKubectlAt(
+    { location: { ...location, ...(namespace && { namespace }) } },
+    'create rolebinding kdr-missing --role=kdr-missing',
+  )
   const fix =
     `ask an administrator to apply this Role and to bind it to kdr's account${where} ` +
-    '(kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n' +
+    `(${bind} --user=…, or --serviceaccount=…):\n` +
     renderMissingRoles(missing)
   return [{ ...toFinding(formatMissingPermissions(missing), fix), required: missingRequired.length > 0 }]
 }

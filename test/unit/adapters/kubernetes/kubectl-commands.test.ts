@@ -38,6 +38,29 @@ describe('the kubectl commands that kdr prints', () => {
     expect(kubectl({}).restart('kafka-2', 300_000)).toBe('kubectl -n kafka delete pod kafka-2 --grace-period=300')
   })
 
+  it.each([
+    ['kafka-topics', '--delete', String.raw`'orders\.v1'`],
+    ['kafka-get-offsets', '--time=-1', String.raw`'orders\.v1'`],
+    ['kafka-topics', '--create', 'orders.v1'],
+    ['kafka-consumer-groups', '--reset-offsets', 'orders.v1'],
+  ])('gives %s %s the topic as %s', (tool, action, topic) => {
+    expect(kubectl({}).kafka(tool, [action, '--topic', 'orders.v1'])).toContain(`--topic ${topic}`)
+  })
+
+  it('runs a tool on the node whose disk it reads, with the address of a broker', () => {
+    const commands = kubectl({ 'kafka-1': typed(), 'voter-2': typed({ isBroker: false, address: 'voter-2:9093' }) })
+    expect(commands.kafka('kafka-metadata-quorum', ['add-controller'], undefined, 'voter-2')).toMatch(
+      /exec voter-2 .* --bootstrap-server kafka-1/,
+    )
+  })
+
+  it('takes the tools from apache/kafka if the brokers run the native image', () => {
+    const commands = kubectl({ 'kafka-1': typed({ image: 'mirror.example/apache/kafka-native:4.3.1' }) })
+    expect(commands.kafka('kafka-topics', ['--list'])).toMatch(
+      / run -i .*--image=mirror.example\/apache\/kafka:4.3.1 .*\/opt\/kafka\/bin\/kafka-topics.sh/,
+    )
+  })
+
   it("runs a Kafka tool in a running pod, without the broker's JVM options", () => {
     const commands = kubectl({ 'kafka-0': typed({ running: false }), 'kafka-1': typed() })
     expect(commands.kafka('kafka-topics', ['--describe', '--topic', 'a b'])).toBe(

@@ -4,7 +4,7 @@ import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { withCommandConfig, withInputFiles } from '../../../../src/cli/wiring/compose-world.ts'
-import { addBootstrapArgs, type KafkaToolInput, pipeToolInput } from '../../../../src/model/kafka-tools.ts'
+import { completeToolArgs, type KafkaToolInput, pipeToolInput } from '../../../../src/model/kafka-tools.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import { formatReassignCommand, formatResetOffsetsCommand } from '../../../../src/steps/partitions/tool-commands.ts'
 import { createSuiteFolder } from '../../../helpers/temp-folder.ts'
@@ -66,5 +66,5 @@ it('still pipes the partitions into a printed command that also has --command-co
 
 it('adds --bootstrap-server to every printed Kafka tool that needs it', () => {
   for (const tool of ['kafka-reassign-partitions', 'kafka-transactions', 'kafka-topics'])
-    expect(addBootstrapArgs(tool, [], 'a:1')).toEqual(['--bootstrap-server', 'a:1'])
+    expect(completeToolArgs(tool, [], 'a:1')).toEqual(['--bootstrap-server', 'a:1'])
 })

@@ -175,7 +175,7 @@ describe('when the storage driver does not expand the volume', () => {
     await expect(grow(await seen())).rejects.toMatchObject({
       code: 'not-grown',
       message: expect.stringMatching(why),
-      hint: expect.stringContaining('kubectl describe pvc'),
+      hint: expect.stringMatching(/kubectl -n kafka --context c .*describe pvc/),
     })
   })
 

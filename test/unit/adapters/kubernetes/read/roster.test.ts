@@ -437,6 +437,11 @@ describe('explaining why a pod is not created or started', () => {
     })
   })
 
+  it("drops the scheduler's warning once the pod has a Kubernetes node", () => {
+    const events = told(warning('FailedScheduling', '0/3 nodes are available'))
+    expect(waitingOf(creating, 'kafka-2', events)).toMatchObject({ value: { reason: 'ContainerCreating' } })
+  })
+
   it('treats a Multi-Attach error as a normal wait for 8 min, and as a failure after that', () => {
     const message = 'Multi-Attach error for volume "pv-7" Volume is already exclusively attached to one node'
     const timedOut = 'Unable to attach or mount volumes: timed out waiting for the condition'

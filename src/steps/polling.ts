@@ -3,8 +3,11 @@
 
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
+import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
 import { advise } from '../model/advice.ts'
+import { hasFacts } from '../model/facts.ts'
 import { type Known, mayStillCome } from '../model/known.ts'
+import { buildLossFinding } from '../model/loss.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -104,6 +107,8 @@ export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): 
   let before: Survey | null = null
   const resolve = async (world: ReadWorld) => {
     before = await (spec.survey?.(world) ?? world.survey())
+    if (hasFacts(before, 'brokers') && listCutOffBrokers(before).length > 0)
+      world.incident.recordLoss(buildLossFinding('metadata', 'registrations of the brokers', { onlyAcksAll: true }))
     return spec.judge(before, world)
   }
   return { ...decide<T>({ ...spec, resolve }), before: () => before }

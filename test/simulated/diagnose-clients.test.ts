@@ -1,6 +1,8 @@
 // What `kdr diagnose` and `kdr recover` say about clients on a cluster whose servers are healthy.
 import { describe, expect, it } from 'vitest'
-import { toDiagnosisJson } from '../../src/cli/commands/diagnose/diagnose.ts'
+import { getSimNode } from '../../src/adapters/simulated/cluster.ts'
+import { appendLog } from '../../src/adapters/simulated/lifecycle.ts'
+import { getDiagnosisExit, toDiagnosisJson } from '../../src/cli/commands/diagnose/diagnose.ts'
 import { buildDiagnosisView, type DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
 import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
 import { sumBy } from '../../src/collections.ts'
@@ -11,13 +13,16 @@ import type { KafkaReader } from '../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
 import { readClientView } from '../../src/survey/client-view.ts'
+import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { changeBroker, changeNode, UNKNOWN_VALUE, withDeadBroker } from '../helpers/survey.ts'
 import { formatScreen } from './diagnose-screen.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { recoverAlone } from './recover-alone.ts'
 import { produceSampleRecords } from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
+import { transcribeRun } from './transcript.ts'
 
 const TOPICS = [
   { name: 'orders', partitions: 1 },
@@ -440,4 +445,90 @@ describe('kdr recover without a scenario', () => {
     expect([end, exit, attempts.length]).toEqual(['healthy', 'ok', 1])
     expect(summarize(state.view)).toEqual(['at-risk', 'group-outside-log: billing'])
   })
+})
+
+describe('a broker that answers', () => {
+  const log = ({ state }: Simulation, ...lines: readonly string[]) =>
+    appendLog(state, getSimNode(state, 'kafka2'), lines)
+  const REFUSED = 'ERROR [ReplicaManager broker=2] Error processing append operation on partition orders-0'
+
+  it.each([
+    ['an error twice', [REFUSED, REFUSED], 30, true],
+    ['an error once', [REFUSED], 30, false],
+    ['an error twice, long ago', [REFUSED, REFUSED], 180, false],
+    ['warnings', Array(3).fill('WARN Unexpected error from /10.0.0.1'), 1, false],
+    ['errors of an outage that is over', Array(3).fill('ERROR [RaftManager id=2] No leader'), 30, false],
+  ])('stays healthy after it has logged %s', async (_, lines, age, isShown) => {
+    const simulation = await openCluster()
+    log(simulation, ...lines)
+    await simulation.clock.sleep(seconds(age))
+    const view = await diagnose(simulation)
+    expect(summarize(view)).toEqual(isShown ? ['healthy', 'broker-errors: 2'] : ['healthy'])
+    const screen = await readScreen(view)
+    expect(screen.includes('Impact: none')).toBe(!isShown)
+    expect(screen.includes('broker 2 keeps logging "Error processing append')).toBe(isShown)
+  })
+
+  it.each([
+    [60, 'at-risk'],
+    [1, 'unknown'],
+  ])('and denies its own partition for %i s gives the verdict %s', async (duration, verdict) => {
+    const simulation = await openCluster()
+    const { ports, endpoints, clock } = simulation
+    const until = clock.now() + seconds(duration)
+    const denial = unknown('NOT_LEADER_OR_FOLLOWER', 'test')
+    const deny = <T extends { topic: string }>(rows: readonly T[], change: Partial<T>) =>
+      rows.map((row) => (row.topic === 'orders' && clock.now() < until ? { ...row, ...change } : row))
+    const kafka: KafkaReader = {
+      ...ports.kafka,
+      offsets: async (...asked) => deny(await ports.kafka.offsets(...asked), { offset: denial }),
+      producers: async (...asked) => deny(await ports.kafka.producers(...asked), { producers: denial }),
+    }
+    const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: seconds(8) })
+    const survey = await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+    const view = await diagnose(simulation, { changeSurvey: () => survey })
+    expect(view.diagnosis.verdict).toBe(verdict)
+    expect(/broker \d leads orders-0, but keeps answering/.test(view.diagnosis.because)).toBe(verdict === 'at-risk')
+    expect(view.impact.leaderless).toBe(verdict === 'at-risk' ? 1 : 0)
+  })
+
+  const cutOff = (survey: Survey) => changeBroker(survey, 2, { registered: known(false, 'test') })
+
+  it.each([true, false])(
+    'but is young and not registered gets a warning only if it has lost the quorum (%s)',
+    async (hasLost) => {
+      const changeSurvey = (survey: Survey) =>
+        changeNode(cutOff(survey), 'kafka2', {
+          startedAt: known(survey.takenAt - minutes(1), 'test'),
+          ...(hasLost && { hasLostQuorum: true }),
+        })
+      const view = await diagnose(await openCluster(), { changeSurvey })
+      expect(/acks=1.*network to the controllers/.test(view.diagnosis.because)).toBe(hasLost)
+      expect(view.impact.text.includes('acks=1')).toBe(hasLost)
+    },
+  )
+
+  it('but is cut off from the controllers limits the loss line of its recovery to acks=all', async () => {
+    const simulation = await openCluster()
+    await simulation.clock.sleep(minutes(5))
+    const { deps } = composeRun(simulation)
+    const node = getSimNode(simulation.state, 'kafka2')
+    const { boot } = node
+    const observe: typeof deps.observe = async (...asked) => {
+      const survey = await deps.observe(...asked)
+      return node.boot === boot && node.state === 'running' ? cutOff(survey) : survey
+    }
+    const { lines, result } = await transcribeRun({ ...deps, observe })
+    expect(lines.join('\n')).toContain('Loss: none with acks=all')
+    expect(result.exit).toBe('ok')
+  })
+})
+
+it.each([
+  ['a healthy cluster', (survey: Survey) => survey, ['ok', 'ok']],
+  ['a dead broker', (survey: Survey) => withDeadBroker(survey, 2), ['ok', 'failed']],
+  ['unread partitions', (survey: Survey) => ({ ...survey, partitions: UNKNOWN_VALUE }), ['unknown', 'unknown']],
+])('chooses the exit for %s, without and with --check', async (_, changeSurvey, exits) => {
+  const view = await diagnose(await openCluster(), { changeSurvey })
+  expect([getDiagnosisExit(view), getDiagnosisExit(view, true)]).toEqual(exits)
 })

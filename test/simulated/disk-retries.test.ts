@@ -31,7 +31,7 @@ const recoverFromZero = async (
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, failureHandler, write })
   const result = await executeRun(deps)
   expect(listViolations(simulation)).toEqual([])
-  return { result, prompts, events }
+  return { simulation, result, prompts, events }
 }
 
 describe('brokers at 0 whose disk pods are refused', () => {
@@ -45,6 +45,24 @@ describe('brokers at 0 whose disk pods are refused', () => {
   it('say after a skip that the disks are unread, and recover when the operator looks again', async () => {
     const { result, prompts } = await recoverFromZero(['skip', 'look'], ({ answered }) => answered < 2)
     expect(prompts[1]).toContain('kdr has not read the disks of kafka-0, kafka-1, kafka-2')
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  })
+
+  it('start without the one whose pod is refused, and a resume starts that one too', async () => {
+    const { simulation, result } = await recoverFromZero([], ({ name }) => name === 'kafka-2')
+    expect(result.why).toMatch(/blank-disk.*could not be read/)
+    expect(simulation.world.registered()).toEqual([1, 2])
+    const { deps } = composeRun(simulation.reboot(), { scenario: multiBrokerRunbook })
+    const resumed = await executeRun(deps, result.run)
+    expect(resumed, resumed.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  })
+
+  it('recover when the operator looks again at a later step, if only one pod was refused', async () => {
+    const { result, prompts } = await recoverFromZero(
+      ['look'],
+      (each) => each.name === 'kafka-2' && each.answered === 0,
+    )
+    expect(prompts).toHaveLength(1)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   })
 

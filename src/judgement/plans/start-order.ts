@@ -201,7 +201,7 @@ const listEndangered = (
     .map(formatPartition)
 
 /** Returns why the broker must not start now, or null if it may. */
-const findStartBlocker = (survey: Survey, broker: number): Message | null => {
+export const findStartBlocker = (survey: Survey, broker: number): Message | null => {
   const { kind, restart, because, instead } = classifyFailure(survey, broker)
   return restart === 'no' ? advise`${kind}: ${because}${instead === null ? '' : advise`; ${instead}`}` : null
 }

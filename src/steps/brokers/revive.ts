@@ -33,12 +33,15 @@ import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.
 import {
   type BrokerStartOrder,
   computeSessionExpiryWait,
+  findStartBlocker,
   type PlannedBrokerStart,
   planStartOrder,
 } from '../../judgement/plans/start-order.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
+import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { advise, joinAdvice, type Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
@@ -95,6 +98,28 @@ const surveyAfterFencing = (world: ReadWorld, disks: ReplicaDisks): Promise<Surv
 }
 
 /**
+ * Moves the scaled-down brokers whose disks kdr could not mount to the end of the order. The guards refuse their start
+ * until a retry or a resume has read the disk. A broker that the last plan postpones would never start in this run.
+ */
+const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerStartOrder => {
+  const last = plan.held.filter(({ broker }) => {
+    const node = findBrokerNode(now, broker)
+    return (
+      node !== undefined &&
+      isWaitingFor(node, 'ScaledDown') &&
+      hasUninspectedDisks(node) &&
+      findStartBlocker(now, broker) === null
+    )
+  })
+  const because = 'it starts only once kdr has read its disk'
+  return {
+    ...plan,
+    order: [...plan.order, ...last.map(({ broker }) => ({ broker, because }))],
+    held: plan.held.filter((each) => !last.includes(each)),
+  }
+}
+
+/**
  * Builds the step that plans a start order. `plan-starts` is the first plan. `plan-rest` follows the elections, when
  * brokers on empty disks may start too.
  */
@@ -123,7 +148,8 @@ export const planBrokerStarts = (
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
-      return { target: planStartOrder(now, brokers, id === 'plan-starts' ? 'postpone' : 'too', compared) }
+      if (id === 'plan-starts') return { target: planStartOrder(now, brokers, 'postpone', compared) }
+      return { target: appendUninspectedBrokers(now, planStartOrder(now, brokers, 'too', compared)) }
     },
     // Journals of older releases do not have the field `atRisk`.
     migrate: (journalled) => ({ atRisk: [], ...journalled }),

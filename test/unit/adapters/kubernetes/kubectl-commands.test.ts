@@ -83,6 +83,15 @@ describe('the kubectl commands that kdr prints', () => {
     expect(commands.start('kafka-1')).toContain('kubectl -n kafka delete pod kafka-1')
   })
 
+  it('keeps the pods that a plan has started before', () => {
+    const at = (first: number) =>
+      typed({ scale: { kind: 'statefulset', name: 'zk', replicas: 1, first, currentFirst: 0 } })
+    const commands = kubectl({ 'zk-0': at(0), 'zk-1': at(1), 'zk-2': at(2) })
+    expect(commands.start('zk-1', ['zk-0'])).toContain('scale statefulset zk --replicas=2')
+    expect(commands.start('zk-1', ['zk-2'])).toContain('{"start":1},"replicas":2')
+    expect(commands.start('zk-0', ['zk-2', 'zk-1'])).toContain('{"start":0},"replicas":3')
+  })
+
   it('includes --context and --kubeconfig if the user chose them', () => {
     const commands = buildKubectlCommands({
       namespace: 'kafka',

@@ -19,6 +19,7 @@ import { type Millis, seconds } from '../units.ts'
 import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses } from './accepted-loss.ts'
 import type { RunContext } from './context.ts'
 import type { AskedGate, GateRequirements } from './events.ts'
+import { waitForLockRenewal } from './expired-lock.ts'
 import { findUnmetRequirements, formatRequirements, requireEffect, toGateFields } from './gate-requirements.ts'
 import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
@@ -399,6 +400,7 @@ const runGuardsWithRetry = async (
   // the previous identity if the platform does not answer, which is not enough for a destructive step.
   const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
   const check = async (attempt: number) => {
+    await waitForLockRenewal(context)
     const now = await context.world.survey(isQuickSurveyEnough ? [] : undefined)
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }

@@ -8,7 +8,7 @@ import { minutes, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 
 /** How long a run waits for a missed answer. */
-const STALL_TIMEOUT_MS = minutes(5)
+export const STALL_TIMEOUT_MS = minutes(5)
 
 /** How long a state may stay unclear although every running server answers. It outlasts a ZooKeeper session (18 s). */
 const SETTLE_TIMEOUT_MS = seconds(20)

@@ -23,7 +23,7 @@ import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { FollowUp, Opening, StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
-import type { RunFolder } from '../ports/run-store.ts'
+import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
@@ -274,6 +274,7 @@ const listClosedSteps = (steps: readonly Step[], past: RunState, keySuffix = '')
 export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
+  readonly lock: AcquiredLock
   readonly past: RunState
   /** The ids of the runbook's steps in order, without the steps inside loops and the team's own steps. */
   readonly order: readonly string[]
@@ -379,12 +380,14 @@ export class RunContext {
     deps: RunDeps<never>,
     folder: RunFolder,
     journal: Journal,
+    lock: AcquiredLock,
     past: RunState,
     parts: readonly RunbookPart[],
     earlier: readonly IncidentRun[] = [],
   ) {
     this.deps = deps
     this.journal = journal
+    this.lock = lock
     this.past = past
 
     const steps = listFixedSteps(parts)

@@ -361,7 +361,7 @@ interface JournalDeps {
   readonly selection?: CommandSelection | undefined
   readonly events: EventSink
   /**
-   * Throws `lock-lost` if another kdr has taken the run over. This process must then no longer write to the journal.
+   * Throws `lock-lost` if another kdr has taken the run over. This process then journals only its ending.
    */
   readonly check: () => void
 }
@@ -369,8 +369,7 @@ interface JournalDeps {
 /** Writes entries to disk, and then shows them. It redacts all text, and adds the operator's flags to commands. */
 export class Journal {
   readonly #file: JournalFile
-  /** The path that error messages show. */
-  readonly #path: string
+  readonly #folder: RunFolder
   readonly #deps: JournalDeps
   #listener: EventSink = () => {}
   #seq: number
@@ -384,13 +383,26 @@ export class Journal {
     this.#seq = lines.length
     this.#prev = last === undefined ? INITIAL_HASH : hashJournalLine(last)
     this.#file = folder.open()
-    this.#path = folder.path
+    this.#folder = folder
     this.#deps = deps
   }
 
   /** Returns when the entry is on disk. Throws `journal-failed`: then the announced action must not happen. */
   record(entry: Unspelt<JournalEntry>): void {
     this.#deps.check()
+    this.#append(entry)
+  }
+
+  /**
+   * Records why the run has ended, even after it has lost its lock. That is left out only if another process has resumed
+   * the run and continues this very file.
+   */
+  recordEnding(entry: Unspelt<JournalEntry>): void {
+    if (this.#folder.read().lines.length !== this.#seq) this.#deps.check()
+    this.#append(entry)
+  }
+
+  #append(entry: Unspelt<JournalEntry>): void {
     const at = formatInstant(this.#deps.clock.now())
     const clean = redactEntry(withStepNumber(entry, this.stepNumber), this.#deps) as JournalEntry
     const text = JSON.stringify({ v: 1, seq: this.#seq, prev: this.#prev, at, ...clean })
@@ -399,7 +411,7 @@ export class Journal {
       this.#file.append(text)
     } catch (error) {
       if (error instanceof KdrError || !(error instanceof Error) || !('code' in error)) throw error
-      throw new KdrError(`kdr cannot write the journal in ${this.#path}: ${errorMessage(error)}`, {
+      throw new KdrError(`kdr cannot write the journal in ${this.#folder.path}: ${errorMessage(error)}`, {
         code: 'journal-failed',
         hint: advise`free some disk space there, or copy its state folder to another disk and set XDG_STATE_HOME to that;
             then run ${kdr('runs', 'resume')}`,

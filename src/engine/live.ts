@@ -19,6 +19,7 @@ import { raceAbort } from '../ports/async.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
 import { askAgain } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
+import { pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
@@ -167,6 +168,12 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       return await nextAttempt()
     } catch (error) {
       throwIfInterrupted(context)
+      if (error instanceof RenewedLateError) {
+        // The request was not sent, so the step finds what is left to do, and passes its guards again.
+        context.open.delete(key)
+        nextAttempt = () => attemptStep(context, step, key)
+        continue
+      }
       if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
         continue
 
@@ -424,6 +431,7 @@ const performWrite = async (
 ): Promise<void> => {
   // Check first that no colleague has taken the run over.
   await context.deps.sharing?.confirm('change')
+  if (await waitForLockRenewal(context)) throw new RenewedLateError()
   const startedAt = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)
@@ -444,6 +452,7 @@ const actOnce = async (
   const { signal: limit } = timeout
   const actWorld = {
     ...world,
+    change: pauseWhileLockExpired(context, timeout),
     extraTimeout: computeExtraTimeout(context),
     reportProgress: createStepReporter(context, step, key, timeout),
   }
@@ -456,7 +465,7 @@ const actOnce = async (
     const probeResults = await raceAbort(act(), limit).finally(timeout.end)
     if (probeResults !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...probeResults }
   } catch (error) {
-    if (isFatalRunError(error) || error instanceof MissingFieldError) throw error
+    if (isFatalRunError(error) || error instanceof MissingFieldError || error instanceof RenewedLateError) throw error
     throwIfInterrupted(context)
 
     const progress = step.done(await takeFullSurvey(context, step), target)

@@ -328,7 +328,7 @@ const runLocked = async (
 ): Promise<RunResult> => {
   // Use this machine's names for the cluster. A colleague who began the run may have had other names for it.
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']), location: target.location }
-  const context = new RunContext(deps, folder, journal, past, parts, earlier)
+  const context = new RunContext(deps, folder, journal, lock, past, parts, earlier)
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   // At a terminal, each question comes with the list of the remaining changes. A run without a terminal needs that list
   // only if it stops at a loss that no flag approves. kdr then names the later losses too, so that the operator can add
@@ -401,7 +401,7 @@ const runLocked = async (
 /** Shows how a run ended, even if the journal can no longer be written. */
 const recordRunFinished = (journal: Journal, entry: JournalEntry): void => {
   try {
-    journal.record(entry)
+    journal.recordEnding(entry)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     journal.show(entry)

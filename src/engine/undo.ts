@@ -41,6 +41,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
 
   const eventFields = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
   await deps.sharing?.confirm('change')
+  if (context.lock.isExpired?.()) return 'kdr could not renew its lock'
   journal.show({ type: 'step.started', ...eventFields, why: step.why })
   const preview = buildPreview(deps, step, target)
   recordIntent(context, step, eventFields.key, { target, preview, effect: step.effect })

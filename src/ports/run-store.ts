@@ -51,8 +51,10 @@ export interface AcquiredLock {
   readonly holder: LockHolder
   /** The clusters of a run that locks several. Omitted: the target of the run. */
   readonly targets?: readonly TargetIdentity[]
-  /** Throws `lock-lost` if another run has taken the lock over, or if it could not be renewed in time. */
+  /** Throws `lock-lost` if another run has taken the lock over. */
   check(): void
+  /** Whether a renewal is overdue, so that `check` may not know of a takeover. Omitted if the lock needs no renewals. */
+  readonly isExpired?: () => boolean
   release(): Promise<void>
 }
 

@@ -1,9 +1,9 @@
 // One run at a time on a cluster, wherever kdr runs: the lock's contract on a real Lease, and two kdr on two
 // kubeconfigs that know the cluster by different names.
 import path from 'node:path'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import type { KubeClient } from '../../src/adapters/kubernetes/client.ts'
-import { openKubernetesLock } from '../../src/adapters/kubernetes/lease.ts'
+import { buildLeaseName, openKubernetesLock } from '../../src/adapters/kubernetes/lease.ts'
 import { type KubernetesSettings, openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { getLocalActor, readProcessStart } from '../../src/adapters/system/actor.ts'
 import type { TargetIdentity } from '../../src/model/node.ts'
@@ -84,6 +84,22 @@ describe('a cluster lock in a Kubernetes Lease', () => {
       },
       lockInOtherProcess: (run) => spawnFromSource(holding(run)),
     }
+  })
+
+  it('is kept if the Lease is deleted, and lost to another holder that has since released it', async () => {
+    const target = { ...LOCK_TARGET, identity: `${process.pid}-deleted` }
+    const lock = openKubernetesLock(makeSettings(namespace), localActor)
+    const first = await lock.acquire(target, 'run-1', null)
+    const admin = openAdminClient(namespace)
+    await admin.leases.deleteNamespacedLease({ name: buildLeaseName(target), namespace })
+    admin.close()
+    await expect
+      .poll(async () => (await lock.inspect(target))?.holder.run, { timeout: 40_000, interval: 500 })
+      .toBe('run-1')
+    expect(() => first.check()).not.toThrow()
+
+    await (await lock.acquire(target, 'run-2', 'run-1')).release()
+    await vi.waitFor(() => expect(() => first.check()).toThrow('took it over'), { timeout: 40_000, interval: 500 })
   })
 
   it('stays reserved for the same recovery run after its holder dies, and that run can acquire it from another machine once the Lease expires', async () => {

@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto'
 import { type V1Lease, V1MicroTime } from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import { retry } from '../../ports/retry.ts'
 import type { AcquiredLock, LockHolder, RunLock } from '../../ports/run-store.ts'
@@ -171,7 +172,7 @@ type KubeLeaseApi = ReturnType<typeof openLeaseApi>
 const lockLostError = (run: string, cluster: string, why: string): KdrError =>
   new KdrError(`run ${run} no longer holds the lock on ${cluster}: ${why}`, {
     code: 'lock-lost',
-    hint: 'this run has stopped; find out who works on the cluster',
+    hint: advise`this run has stopped. Ask who works on the cluster, then run ${kdr('diagnose')}`,
   })
 
 /** Renews one lease, and knows at any moment whether the run still holds it. */
@@ -226,31 +227,38 @@ class AcquiredKubeLease implements AcquiredLock {
     }
   }
 
-  /**
-   * Reads the Lease after a conflict, to see whether another run has taken it over or someone has only annotated it.
-   */
+  /** Reads the Lease after a conflict. The lock is lost only if another run has acquired it, even one that has ended. */
   async #reread(): Promise<void> {
     const reading = await this.#api.read()
-    const currentHolder = reading === null ? null : getLeaseHolder(reading.lease)
-    if (reading !== null && this.#isMine(reading.lease)) this.#lease = reading.lease
-    else if (reading === null) this.#lost = 'its Lease was deleted'
-    else
+    const { name = '', namespace = '' } = this.#lease.metadata ?? {}
+    if (reading === null) this.#lease = await this.#api.create(buildAcquiredLease(this.holder, name, namespace, null))
+    else if (this.#wasLastAcquiredHere(reading.lease))
+      this.#lease = buildAcquiredLease(this.holder, name, namespace, reading.lease)
+    else {
+      const other = getLeaseHolder(reading.lease)
       this.#lost =
-        currentHolder === null
-          ? 'its Lease was emptied'
-          : `run ${currentHolder.run} (${currentHolder.user}@${currentHolder.host}) took it over`
+        other === null
+          ? 'another run took it over, and has ended since'
+          : `run ${other.run} (${other.user}@${other.host}) took it over`
+    }
   }
 
-  #isMine(lease: V1Lease): boolean {
-    return lease.spec?.holderIdentity === this.holder.run && getFencingToken(lease) === this.holder.fence
+  /** The fencing token alone does not tell, because it begins again at 1 after the Lease is deleted. */
+  #wasLastAcquiredHere(lease: V1Lease): boolean {
+    return (
+      (lease.spec?.holderIdentity || this.holder.run) === this.holder.run &&
+      getFencingToken(lease) === this.holder.fence &&
+      lease.metadata?.annotations?.[`${ANNOTATION_PREFIX}/since`] === String(this.holder.since)
+    )
   }
 
   check(): void {
-    const { wall, monotonic } = readClocks()
-    const age = Math.max(wall - this.#renewedAt.wall, monotonic - this.#renewedAt.monotonic)
     if (this.#lost !== null) throw lockLostError(this.holder.run, this.#cluster, this.#lost)
-    if (age >= LEASE_DURATION_MS)
-      throw lockLostError(this.holder.run, this.#cluster, `it could not renew its Lease for ${formatDuration(age)}`)
+  }
+
+  readonly isExpired = (): boolean => {
+    const { wall, monotonic } = readClocks()
+    return Math.max(wall - this.#renewedAt.wall, monotonic - this.#renewedAt.monotonic) >= LEASE_DURATION_MS
   }
 
   /**
@@ -262,7 +270,8 @@ class AcquiredKubeLease implements AcquiredLock {
     await this.#renewal
     try {
       const reading = await this.#api.read()
-      if (reading !== null && this.#isMine(reading.lease)) await this.#api.replace(toReleasedLease(reading.lease))
+      if (reading !== null && this.#wasLastAcquiredHere(reading.lease))
+        await this.#api.replace(toReleasedLease(reading.lease))
     } catch {
       // The Lease expires by itself.
     }
@@ -348,6 +357,7 @@ const deferLease = (holder: LockHolder, cluster: string, acquire: () => Promise<
       if (refusal !== null) throw lockLostError(holder.run, cluster, errorMessage(refusal))
       acquired?.check()
     },
+    isExpired: () => acquired?.isExpired?.() === true,
     release: async () => {
       released.abort()
       await acquiring

@@ -175,7 +175,7 @@ export class CoordinatorLock implements RunLock {
       await this.#atEnd.catch(() => {})
       await lock.release()
     }
-    return { holder: lock.holder, check: () => lock.check(), release }
+    return { holder: lock.holder, check: () => lock.check(), isExpired: () => lock.isExpired?.() === true, release }
   }
 
   async #readHolder({ target }: AcquiredRunLock): Promise<LockHolder | null> {

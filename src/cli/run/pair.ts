@@ -70,6 +70,7 @@ const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text:
         targetLock.check()
         if (isPlanned) sourceLock?.lock.check()
       },
+      isExpired: () => targetLock.isExpired?.() === true || (isPlanned && sourceLock?.lock.isExpired?.() === true),
       release: async () => {
         await sourceLock?.lock.release().catch(() => {})
         await targetLock.release()

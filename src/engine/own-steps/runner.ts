@@ -26,6 +26,7 @@ import type { RunFolder } from '../../ports/run-store.ts'
 import { formatDuration } from '../../units.ts'
 import { ApprovalMissingError, askAtGate, buildGate } from '../approval.ts'
 import type { RunContext } from '../context.ts'
+import { waitForLockRenewal } from '../expired-lock.ts'
 import type { FailureChoice } from '../interaction.ts'
 import { type JournalLine, readJournal } from '../journal.ts'
 import { recordIntent } from '../live.ts'
@@ -370,6 +371,10 @@ export class OwnStepRunner {
     }
 
     const running = this.#findRunningProcess(turn)
+    if (this.#context.lock.isExpired?.() && !isHarmlessEffect(step.effect)) {
+      const failure = await waitForLockRenewal(this.#context).then(() => null, errorMessage)
+      if (failure !== null) return new StepFailure('failed', failure)
+    }
     await deps.sharing?.confirm('change')
     this.#recordIntent(turn)
     if (running !== null) await executor.stop(running)

@@ -1,0 +1,93 @@
+// A lock that needs renewals expires while the platform is away, and a colleague may take it over in that time.
+import { expect, it } from 'vitest'
+import type { RunDeps } from '../../src/engine/interaction.ts'
+import { readJournal } from '../../src/engine/journal.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { KdrError } from '../../src/errors.ts'
+import { type Millis, minutes, seconds } from '../../src/units.ts'
+import { NO_ABORT } from '../helpers/no-abort.ts'
+import { composeRun, openSimulation } from './harness.ts'
+import { composeBackupRestore } from './usual-runs.ts'
+
+/** Lets the run's lock be expired for `duration` after the first call of `expire`. */
+const withExpiringLock = <T>(deps: RunDeps<T>, duration: Millis, isTakenOver = false) => {
+  const { clock } = deps.ports
+  let renewsAt: number | null = null
+  const isExpired = () => renewsAt !== null && clock.now() < renewsAt
+  const check = () => {
+    if (isTakenOver && renewsAt !== null && !isExpired()) throw new KdrError('ann took it over', { code: 'lock-lost' })
+  }
+  const lock: RunDeps<T>['lock'] = {
+    ...deps.lock,
+    acquire: async (...args) => ({ ...(await deps.lock.acquire(...args)), isExpired, check }),
+  }
+  return {
+    deps: { ...deps, lock },
+    isExpired,
+    expire: () => {
+      renewsAt ??= clock.now() + duration
+    },
+  }
+}
+
+const recoverWithExpiry = async (at: string, duration: Millis, isTakenOver = false) => {
+  const simulation = openSimulation()
+  await simulation.faults.inject('kill-broker', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  const { deps, expire, isExpired } = withExpiringLock(composeRun(simulation).deps, duration, isTakenOver)
+  const calls: string[] = []
+  simulation.state.hooks.hangs = (call) => {
+    calls.push(isExpired() ? `${call} while expired` : call)
+    return false
+  }
+  const result = await executeRun({
+    ...deps,
+    events: (event) => {
+      if (event.type === at && 'step' in event && event.step === 'start-broker') expire()
+      if (event.type === 'note' && event.text.includes('has renewed')) calls.push('renewed')
+    },
+  })
+  const starts = calls.filter((call) => call.startsWith('platform.start'))
+  return { result, calls, starts, lastLine: readJournal(simulation.store.find(result.run)).lines.at(-1) }
+}
+
+const MOMENTS = ['step.started', 'step.preview', 'step.intent']
+
+it.each(MOMENTS)('reads the cluster again and continues after a lock that expired at %s is renewed', async (at) => {
+  const { result, calls, starts } = await recoverWithExpiry(at, seconds(45))
+  expect(result.exit).toBe('ok')
+  expect(starts).toEqual(['platform.start'])
+  expect(calls.slice(calls.indexOf('renewed'), calls.indexOf('platform.start'))).toContain('platform.members')
+})
+
+it.each(MOMENTS)('changes nothing and journals why if a lock that expired at %s is taken over', async (at) => {
+  const { starts, lastLine } = await recoverWithExpiry(at, seconds(45), true)
+  expect(starts).toEqual([])
+  expect(lastLine).toMatchObject({ type: 'run.finished', why: 'ann took it over' })
+})
+
+it('gives up after five minutes without a renewal', async () => {
+  const { result, starts } = await recoverWithExpiry('step.started', minutes(60))
+  expect(starts).toEqual([])
+  expect(result).toMatchObject({ exit: 'unknown', why: expect.stringMatching(/could not renew its lock .* for 5 min/) })
+})
+
+it('pauses a load while the lock is expired, and finishes it afterwards', async () => {
+  const { deps, expire, isExpired } = withExpiringLock(await composeBackupRestore(), minutes(3))
+  const wasExpired: boolean[] = []
+  const notes: string[] = []
+  const produceRaw: typeof deps.write.restore.produceRaw = (rows, signal) => {
+    wasExpired.push(isExpired())
+    expire()
+    return deps.write.restore.produceRaw(rows, signal)
+  }
+  const result = await executeRun({
+    ...deps,
+    write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } },
+    events: (event) => void (event.type === 'note' && notes.push(event.text)),
+  })
+  expect(result.exit, result.why).toBe('ok')
+  expect(notes).toContainEqual(expect.stringContaining('has renewed'))
+  expect(wasExpired.length).toBeGreaterThan(1)
+  expect(wasExpired).not.toContain(true)
+})

@@ -4,7 +4,7 @@
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
-import { hasFacts } from '../model/facts.ts'
+import { hasFacts, listNodesWithoutBroker } from '../model/facts.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import {
   formatPartition,
@@ -42,7 +42,6 @@ import { checkTieredLogs } from './loss/tiering.ts'
 import { computeLeaderImbalance } from './plans/reassignment.ts'
 import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from './preexisting.ts'
 import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
-import { listNodesWithoutBroker } from './survey-views.ts'
 
 /** What every check compares with. */
 interface HealthCriteria {
@@ -69,7 +68,7 @@ const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutc
 /** Passes if kdr knows which broker runs on every broker node. Otherwise a broker may be missing from the count. */
 const checkNodesMatched = (survey: Survey, up: number, total: number): SourcedOutcome => {
   if (!survey.members.known) return unreadableCheck(survey.members)
-  const unmatched = listNodesWithoutBroker(survey)
+  const unmatched = listNodesWithoutBroker({ ...survey, members: survey.members })
   return unmatched.length > 0
     ? withSource(survey.members.by, unknownCheck(`which broker ${joinTruncatedNames(unmatched)} runs`))
     : withSource(

@@ -3,10 +3,10 @@
 
 import { compact } from '../collections.ts'
 import type { Guard } from '../engine/step.ts'
+import type { SurveyWith } from '../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../model/guards.ts'
-import { isKnownAs, isKnownFalse, valueOr } from '../model/known.ts'
-import type { NodeOperator } from '../model/node.ts'
-import { type ClusterNode, listLostClaims } from '../model/node.ts'
+import { isKnownAs, isKnownFalse, valueOrSafeChoice } from '../model/known.ts'
+import { type ClusterNode, listLostClaims, type NodeOperator } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { formatDuration } from '../units.ts'
 import { joinTruncated, joinTruncatedNames } from './findings.ts'
@@ -15,28 +15,30 @@ import { checkNodesStartingTogether, hasQuorumGuard } from './guards/start-stop.
 import { isSilentController } from './quorum/status.ts'
 import { isWaitingFor } from './survey-views.ts'
 
-const listOperatedNodes = ({ members }: Survey): readonly ClusterNode[] =>
-  valueOr(members, []).filter(({ operator }) => operator !== undefined)
+const listOperatedNodes = ({ members }: SurveyWith<'members'>): readonly ClusterNode[] =>
+  members.value.filter(({ operator }) => operator !== undefined)
 
 /**
  * Returns the cluster's operator, or null if kdr works with none here. `member` is one of its nodes, by which the
  * platform adapter finds it.
  */
-export const findOperator = (now: Survey): (NodeOperator & { readonly member: string }) | null => {
+export const findOperator = (now: SurveyWith<'members'>): (NodeOperator & { readonly member: string }) | null => {
   const [node] = listOperatedNodes(now)
   return node?.operator === undefined ? null : { ...node.operator, member: node.name }
 }
 
 /** Lists the nodes that kdr keeps stopped under this operator. */
-export const listHeldNodes = (now: Survey): readonly ClusterNode[] =>
+export const listHeldNodes = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
   listOperatedNodes(now).filter(({ operator }) => operator?.heldDown !== null)
 
 /**
  * Lists the nodes whose pods the operator should have created, which takes a second if it works. Pods that the API
  * server refuses are left out.
  */
-export const listUncreatedNodes = (now: Survey): readonly ClusterNode[] =>
-  listOperatedNodes(now).filter((node) => isWaitingFor(node, 'NotCreated') && !valueOr(node.waiting, null)?.isRefused)
+export const listUncreatedNodes = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
+  listOperatedNodes(now).filter(
+    (node) => isWaitingFor(node, 'NotCreated') && !valueOrSafeChoice(node.waiting, null)?.isRefused,
+  )
 
 /**
  * What a recovery needs of the operator: either a `pause`, so that the operator does not undo kdr's changes, or that it
@@ -45,7 +47,7 @@ export const listUncreatedNodes = (now: Survey): readonly ClusterNode[] =>
 export type OperatorNeed = 'pause' | 'pods'
 
 /** Returns why the operator does not do what a recovery needs, or null if it does as far as kdr can see. */
-export const findOperatorProblem = (now: Survey, need: OperatorNeed): string | null => {
+export const findOperatorProblem = (now: SurveyWith<'members'>, need: OperatorNeed): string | null => {
   const operator = findOperator(now)
   if (operator === null) return null
   const { name, resource, pause, isRunning } = operator
@@ -77,7 +79,7 @@ const describeNodeProblem = (now: Survey, node: ClusterNode): string | null => {
 /**
  * Returns what a diagnosis adds about the operator and its nodes. `downNodes` are the nodes of brokers that are not up.
  */
-export const describeOperator = (now: Survey, downNodes: readonly ClusterNode[]): readonly string[] => {
+export const describeOperator = (now: SurveyWith<'members'>, downNodes: readonly ClusterNode[]): readonly string[] => {
   const operator = findOperator(now)
   if (operator === null) return []
   const { name, pause } = operator

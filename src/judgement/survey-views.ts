@@ -1,11 +1,9 @@
-// Small accessors for the parts of a survey that many judgements need. A survey is one reading of the cluster's state,
-// and each of its parts is either `known` or has the reason why it is not. The functions here return an empty list for
-// an unknown part, so check `known` where the difference matters.
+// Small accessors for the parts of a survey that many judgements need.
 import { unique } from '../collections.ts'
 import { type FileDamage, listFileDamages } from '../model/damaged-files/table.ts'
 import { shortenLogLine } from '../model/formats/log-lines.ts'
-import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
-import { type ClusterNode, filterNodesByRole, getFullLine, type LogSignal, type WaitingCode } from '../model/node.ts'
+import { isKnownFalse, type ValueSource, valueForDisplay } from '../model/known.ts'
+import { type ClusterNode, getFullLine, type LogSignal, type WaitingCode } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -22,18 +20,15 @@ export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[]
 export const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] =>
   replicas.filter((id) => !isr.includes(id))
 
+/** Looks up the brokers that kdr has matched to these nodes. A node without a match may still run one. */
 export const listBrokersOnNodes = ({ brokers }: Survey, nodes: readonly string[]): readonly number[] =>
-  valueOr(brokers, []).flatMap(({ id, member: node }) => (node.known && nodes.includes(node.value) ? [id] : []))
-
-/** Broker nodes that no known broker belongs to, also those left from a scale-down. */
-export const listNodesWithoutBroker = (now: Survey): readonly ClusterNode[] => {
-  const matched = new Set(listKnownValues(valueOr(now.brokers, []).map(({ member }) => member)))
-  return filterNodesByRole(now.members, 'broker').filter(({ name }) => !matched.has(name))
-}
+  brokers.known
+    ? brokers.value.flatMap(({ id, member: node }) => (node.known && nodes.includes(node.value) ? [id] : []))
+    : []
 
 /** Returns the platform's own reason why it cannot list the nodes that should exist, if it has one. */
 export const findUnreadWorkload = ({ members }: Survey) =>
-  valueOr(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
+  valueForDisplay(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
 
 export const isWaitingFor = (node: ClusterNode | undefined, reason: WaitingCode): boolean =>
   node?.waiting.known === true && node.waiting.value?.reason === reason
@@ -55,8 +50,8 @@ export const isMeasured = (disk: DiskSize): disk is DiskSize<number> => disk.usa
 export const listVolumeSizes = (node: ClusterNode | undefined): readonly DiskSize[] =>
   (node?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
     path,
-    usable: valueOr(usableBytes, null),
-    total: valueOr(totalBytes, null),
+    usable: usableBytes.known ? usableBytes.value : null,
+    total: totalBytes.known ? totalBytes.value : null,
     by: usableBytes.by,
   }))
 
@@ -109,7 +104,7 @@ export const findLoggedDamage = (now: Survey, signals: readonly LogSignal[]): Lo
 /** Returns the end of a sentence about nodes that do not run. It is empty if their logs show no damage. */
 export const describeLoggedDamage = (now: Survey, ...nodes: readonly ClusterNode[]): string => {
   const causes = nodes.flatMap(({ name, signals }) => {
-    const logged = findLoggedDamage(now, valueOr(signals, []))
+    const logged = findLoggedDamage(now, valueForDisplay(signals, []))
     return logged === null ? [] : [`${nodes.length > 1 ? `on ${name}, ` : ''}${logged.damage.cause}`]
   })
   return causes.length === 0 ? '' : `: ${causes.join('; ')}`

@@ -2,8 +2,8 @@
 // they were read, and so has to give its own answer for the case that they were not.
 
 import { adviseOnUnknown, type Message } from './advice.ts'
-import { type Known, mayStillCome } from './known.ts'
-import type { ClusterNode, NodeRole } from './node.ts'
+import { isKnownAs, type Known, listKnownValues, mayStillCome, valueOrSafeChoice } from './known.ts'
+import { type ClusterNode, isScaleDownLeftover, type NodeRole } from './node.ts'
 import type { PartitionRow } from './partitions.ts'
 import type { Survey } from './survey.ts'
 
@@ -71,3 +71,20 @@ export const listAllBrokerIds = ({ brokers }: SurveyWith<'brokers'>): readonly n
 
 export const listNodesWithRole = ({ members }: SurveyWith<'members'>, role: NodeRole): readonly ClusterNode[] =>
   members.value.filter(({ roles }) => roles.includes(role))
+
+/** Broker nodes that no known broker belongs to, also those left from a scale-down. */
+export const listNodesWithoutBroker = (survey: SurveyWith<'members'>): readonly ClusterNode[] => {
+  const matched = new Set(listKnownValues(valueOrSafeChoice(survey.brokers, []).map(({ member }) => member)))
+  return listNodesWithRole(survey, 'broker').filter(({ name }) => !matched.has(name))
+}
+
+const listUnmatched = (survey: SurveyWith<'members'>) =>
+  listNodesWithoutBroker(survey).filter((node) => !isScaleDownLeftover(node))
+
+/** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
+export const listUnmatchedBrokerNodes = (survey: SurveyWith<'members'>): readonly string[] =>
+  listUnmatched(survey).map(({ name }) => name)
+
+/** Unmatched broker nodes that are stopped, and whose disks and settings show no id. */
+export const listIdlessStoppedNodes = (survey: SurveyWith<'members'>): readonly ClusterNode[] =>
+  listUnmatched(survey).filter(({ id, state }) => !id.known && isKnownAs(state, 'stopped'))

@@ -90,11 +90,6 @@ export const unknownAfter = (error: unknown, by: ValueSource, hint?: Message): K
 export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Known<U> =>
   observed.known ? known(change(observed.value), observed.by) : observed
 
-/**
- * Returns the value, or `fallback` if it could not be read. Use this only where the fallback leads to the safe choice.
- */
-export const valueOr = <T, U>(observed: Known<T>, fallback: U): T | U => (observed.known ? observed.value : fallback)
-
 /** Returns the value, or `fallback` if it could not be read. The result is only printed: no decision may rest on it. */
 export const valueForDisplay = <T, U>(observed: Known<T>, fallback: U): T | U =>
   observed.known ? observed.value : fallback

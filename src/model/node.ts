@@ -9,7 +9,7 @@ import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
 import type { Message } from './advice.ts'
 import type { FailureCause } from './failure-causes.ts'
-import { isKnownAs, type Known, known, unknown, valueOr } from './known.ts'
+import { isKnownAs, type Known, known, unknown } from './known.ts'
 import type { PlatformLocation } from './location.ts'
 
 export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
@@ -397,10 +397,6 @@ export interface ClusterNode {
   /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
   readonly servingErrors?: { readonly repeated: readonly string[]; readonly last: string }
 }
-
-/** Lists the nodes that have a role. The list is also empty if the nodes could not be read. */
-export const filterNodesByRole = (nodes: Known<readonly ClusterNode[]>, role: NodeRole): readonly ClusterNode[] =>
-  valueOr(nodes, []).filter(({ roles }) => roles.includes(role))
 
 /**
  * Tells whether the node is stopped and its volume claims exist, but kdr has not read its disks. Only a pod that mounts

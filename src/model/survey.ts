@@ -10,16 +10,8 @@ import { type ClusterCapabilities, findLack } from './capabilities.ts'
 import type { AccessAndGroups, ClusterContents, DeclaredTopics, GroupProgress, RunningClients } from './contents.ts'
 import type { FullDiskUsage, TopicSize } from './disk-usage.ts'
 import type { GoodNews } from './evidence.ts'
-import {
-  isKnownAs,
-  isKnownTrue,
-  isUnknownBecause,
-  type Known,
-  listKnownValues,
-  type ValueSource,
-  valueOr,
-} from './known.ts'
-import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover, type TargetIdentity } from './node.ts'
+import { isKnownTrue, isUnknownBecause, type Known, type ValueSource, valueForDisplay } from './known.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { MirrorRoute, MirrorSettings } from './pair/mirror.ts'
 import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings } from './pair/pair.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
@@ -424,40 +416,18 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'restore-signs',
 ]
 
-/** Lists the ids of the expected brokers. The list is also empty if the brokers could not be read. */
-export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] =>
-  valueOr(brokers, []).map(({ id }) => id)
+// The lookups return undefined for what kdr has not seen. That never proves that the broker or node is absent.
 
 export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined =>
-  valueOr(brokers, []).find((broker) => broker.id === id)
+  brokers.known ? brokers.value.find((broker) => broker.id === id) : undefined
 
 export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined =>
-  valueOr(members, []).find((node) => node.name === name)
-
-/** Lists all partitions. The list is also empty if they could not be read. */
-export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] =>
-  partitions.known ? [...partitions.value.rows()] : []
+  members.known ? members.value.find((node) => node.name === name) : undefined
 
 /** The node that runs broker `id`, as observed. */
 export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {
   const broker = findBrokerById(survey, id)
   return broker?.member.known ? findNodeByName(survey, broker.member.value) : undefined
-}
-
-/** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
-export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): readonly string[] => {
-  const matched = new Set(listKnownValues(valueOr(brokers, []).map(({ member }) => member)))
-  return filterNodesByRole(nodes, 'broker').flatMap((node) =>
-    matched.has(node.name) || isScaleDownLeftover(node) ? [] : [node.name],
-  )
-}
-
-/** Unmatched broker nodes that are stopped, and whose disks and settings show no id. */
-export const listIdlessStoppedNodes = (survey: Survey): readonly ClusterNode[] => {
-  const unmatched = listUnmatchedBrokerNodes(survey)
-  return valueOr(survey.members, []).filter(
-    ({ name, id, state }) => unmatched.includes(name) && !id.known && isKnownAs(state, 'stopped'),
-  )
 }
 
 /**
@@ -564,7 +534,7 @@ export const withDiagnosisReason = (diagnosis: Diagnosis, because: Message): Dia
 // Replaces the word `zookeeper` for the screen of a KRaft cluster. The JSON of a diagnosis keeps the released word.
 
 const renameOnKraft = (word: string, name: string, { coordination }: Survey): string =>
-  word === 'zookeeper' && valueOr(coordination, null)?.kind === 'kraft' ? name : word
+  word === 'zookeeper' && valueForDisplay(coordination, null)?.kind === 'kraft' ? name : word
 
 export const nameVerdict = (verdict: string, survey: Survey): string => renameOnKraft(verdict, 'controllers', survey)
 
@@ -584,5 +554,7 @@ export const mayBeElecting = ({ coordination, members: nodes, brokers }: Survey)
   (isUnknownBecause(coordination.value.quorum, 'no-quorum-leader') ||
     isUnknownBecause(coordination.value.quorum, 'timeout')) &&
   !coordination.value.leaderId.known &&
-  filterNodesByRole(nodes, 'controller').some((node) => isNodeDown(node) && !isScaleDownLeftover(node)) &&
-  valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+  nodes.known &&
+  nodes.value.some((node) => node.roles.includes('controller') && isNodeDown(node) && !isScaleDownLeftover(node)) &&
+  brokers.known &&
+  brokers.value.some(({ reachable }) => isKnownTrue(reachable))

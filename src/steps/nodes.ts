@@ -13,6 +13,7 @@ import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
+import { hasFacts } from '../model/facts.ts'
 import { isKnownFalse, known, valueForDisplay } from '../model/known.ts'
 import {
   type ClusterNode,
@@ -172,8 +173,8 @@ const describeOperatedStart = (operated: OperatedStart | null = null): readonly 
  * too.
  */
 const projectReleased = (now: Survey, member: string, endsPause: boolean): Survey => {
-  if (!endsPause) return projectOperator(now, { heldDown: null }, member)
-  const starting = listHeldNodes(now).reduce(
+  if (!endsPause || !hasFacts(now, 'members')) return projectOperator(now, { heldDown: null }, member)
+  const starting = listHeldNodes(now).reduce<Survey>(
     (after, { name }) =>
       projectNode(withNodeStopped(after, name, 'pending'), name, {
         restartPolicy: 'always',

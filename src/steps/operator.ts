@@ -9,10 +9,10 @@
 //
 // A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
 // brokers' disks, which the safety checks of a start need.
-import { act, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
+import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
 import { errorMessage, hasCode, onCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
-import { recordLossGuard } from '../judgement/guards/replicas.ts'
+import { recordLossOnNodesGuard } from '../judgement/guards/replicas.ts'
 import {
   describePause,
   findOperator,
@@ -69,12 +69,10 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
     recheckOnResume: true,
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(5) },
-    guards: [
-      ...heldNodesFitGuards(),
-      recordLossGuard(disks.facts, (now, { members }) => listBrokersOnNodes(now, members)),
-    ],
+    guards: [...heldNodesFitGuards(), recordLossOnNodesGuard(disks.facts, (_, { members }) => members)],
     resolve: async (world) => {
       const now = await world.survey()
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const operator = findOperator(now)
       if (operator === null) return { unknown: OPERATOR_UNSEEN.detail }
 
@@ -102,14 +100,14 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
         await world.change.platform.start({ name, uid: null }, signal).catch(onCode(undefined, 'member-changed'))
     },
     expect: (now, { endsPause }) => projectOperator(now, { heldDown: null, ...(endsPause && { pause: null }) }),
-    done: (now, { members }) => {
+    done: doneWith(['members'], (now, { members }) => {
       const operator = findOperator(now)
       if (operator === null) return OPERATOR_UNSEEN
       const isStillHeld = operator.pause?.run != null || listHeldNodes(now).some(({ name }) => members.includes(name))
       return isStillHeld
         ? { state: 'not-started', detail: describePause(operator) }
         : { state: 'done', detail: `kdr holds nothing of ${operator.resource} any more` }
-    },
+    }),
   })
 
 /** Builds the step that pauses the operator. `listToHold` returns the nodes that the next step will hold down. */
@@ -140,16 +138,16 @@ const pauseOperator = (
     preview: ({ sentence, command }) => ({ sentence, changes: [UNDO_ANNOUNCEMENT], commands: [command] }),
     act: (world, { member }, signal) => getOperatorWriter(world).pause(member, world.run, signal),
     expect: (now) => projectOperator(now, { pause: { run: 'dry-run', isConfirmed: true } }),
-    done: (now) => {
+    done: doneWith(['members'], (now) => {
       const operator = findOperator(now)
       if (operator === null) return OPERATOR_UNSEEN
       return operator.pause === null
         ? { state: 'not-started', detail: `${operator.resource} is not paused` }
         : { state: 'done', detail: describePause(operator) }
-    },
+    }),
   })
 
-const isOperatorDown = (now: Survey): boolean => {
+const isOperatorDown = (now: SurveyWith<'members'>): boolean => {
   const operator = findOperator(now)
   return operator !== null && isKnownFalse(operator.isRunning)
 }
@@ -158,7 +156,7 @@ const isOperatorDown = (now: Survey): boolean => {
  * Returns the nodes that have no pod, if the operator is down. kdr must hold them, because a returning operator would
  * create all these pods at once, in any order and before kdr has checked their disks.
  */
-const listPodsToHold = (now: Survey): readonly string[] =>
+const listPodsToHold = (now: SurveyWith<'members'>): readonly string[] =>
   isOperatorDown(now) ? listNames(listUncreatedNodes(now)) : []
 
 /** Builds the step that holds the nodes without a pod, so that kdr can later start them one at a time. */
@@ -195,13 +193,13 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
       const waiting = asProjected({ reason: 'ScaledDown' as const, message: 'kdr holds it down' })
       return members.reduce((after, name) => projectNode(after, name, { waiting, restartPolicy: 'never' }), now)
     },
-    done: (now, { members }) => {
+    done: doneWith(['members'], (now, { members }) => {
       if (findOperator(now) === null) return OPERATOR_UNSEEN
       const left = listPodsToHold(now).filter((name) => members.includes(name))
       return left.length === 0
         ? { state: 'done', detail: `${joinTruncated(members)} does not start with the operator` }
         : { state: 'not-started', detail: `${joinTruncated(left)} is not held down` }
-    },
+    }),
   })
 
 /**
@@ -221,12 +219,10 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
     optional: true,
     aspects: ['members'],
     budget: { expected: seconds(45), deadline: minutes(6) },
-    guards: [
-      uncreatedNodesFitGuard(),
-      recordLossGuard(disks.facts, (now, { members }) => listBrokersOnNodes(now, members)),
-    ],
+    guards: [uncreatedNodesFitGuard(), recordLossOnNodesGuard(disks.facts, (_, { members }) => members)],
     resolve: async (world) => {
-      const isDecided = (now: Survey) => hasWaited || isOperatorDown(now) || findOperatorProblem(now, need) === null
+      const isDecided = (now: Survey) =>
+        hasWaited || !hasFacts(now, 'members') || isOperatorDown(now) || findOperatorProblem(now, need) === null
       const onWait = () => world.reportProgress({ detail: 'waiting for the operator to react' })
       const now = await surveyUntil(world, isDecided, { aspects: ['members'], timeout: REACTION_TIMEOUT_MS, onWait })
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
@@ -258,13 +254,13 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
       }
     },
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
-    done: (now) => {
+    done: doneWith(['members'], (now) => {
       if (result === null && findOperator(now)?.isRunning.known !== true) return OPERATOR_UNSEEN
       const problem = findOperatorProblem(now, need)
       return result === null && problem !== null
         ? { state: 'not-started', detail: problem }
         : { state: 'done', detail: result ?? 'the operator is no longer stuck' }
-    },
+    }),
   })
 }
 
@@ -274,7 +270,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
  * again after its restart.
  */
 const waitForOperator = (need: OperatorNeed): Step => {
-  const describeWait = (now: Survey): string | null => {
+  const describeWait = (now: SurveyWith<'members'>): string | null => {
     const problem = findOperatorProblem(now, need)
     const isAwaited = need === 'pause' || listHeldNodes(now).length + listUncreatedNodes(now).length > 0
     return problem === null || !isAwaited ? null : `${problem}. To restart it: ${findOperator(now)?.commands.restart}`
@@ -295,13 +291,13 @@ const waitForOperator = (need: OperatorNeed): Step => {
     },
     preview: ({ wait }) => ({ sentence: 'wait for the operator', changes: [wait] }),
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),
-    done: (now) => {
+    done: doneWith(['members'], (now) => {
       if (findOperator(now) === null) return OPERATOR_UNSEEN
       const wait = describeWait(now)
       return wait === null
         ? { state: 'done', detail: 'the operator has reacted' }
         : { state: 'under-way', detail: wait }
-    },
+    }),
   })
 }
 
@@ -315,7 +311,7 @@ const withOperator = (id: string, title: string, parts: readonly RunbookPart[], 
     readsSurvey: 'last',
     needs: ['members'],
     items: (now) => {
-      const operator = findOperator(now)
+      const operator = hasFacts(now, 'members') ? findOperator(now) : null
       return operator !== null && applies() ? [{ key: id, title: operator.name, parts }] : []
     },
   })

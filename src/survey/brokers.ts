@@ -3,16 +3,11 @@
 // answer to a ping. A broker is matched to a node by the id on the node's disk and by the address that it advertises,
 // never by the node's name.
 import { compact, omitUndefined, unique } from '../collections.ts'
+import { hasFacts, listIdlessStoppedNodes } from '../model/facts.ts'
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
-import {
-  findBrokerById,
-  type LogDir,
-  listIdlessStoppedNodes,
-  type Survey,
-  type SurveyedBroker,
-} from '../model/survey.ts'
+import { findBrokerById, type LogDir, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
 import { unknownNotAsked } from './requests.ts'
 import { listSeenNodes } from './seen-nodes.ts'
@@ -166,7 +161,7 @@ const matchByElimination = (
  */
 export const assignBrokersToIdlessNodes = (survey: Survey, namedIds: readonly number[]): Survey => {
   const ids = namedIds.filter((id) => findBrokerById(survey, id)?.member.known === false)
-  const nodes = ids.length === 0 ? [] : listIdlessStoppedNodes(survey)
+  const nodes = ids.length === 0 || !hasFacts(survey, 'members') ? [] : listIdlessStoppedNodes(survey)
   if (nodes.length === 0 || nodes.length !== ids.length) return survey
   const assign = (broker: SurveyedBroker): SurveyedBroker => {
     const node = nodes[ids.indexOf(broker.id)]

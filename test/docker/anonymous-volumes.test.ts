@@ -2,8 +2,8 @@
 import { execFileSync } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
-import { valueOr } from '../../src/model/known.ts'
 import type { ClusterNode } from '../../src/model/node.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { newDeadline } from '../real/waiting.ts'
 import { startShellProject } from './shell-project.ts'
 

@@ -4,10 +4,10 @@ import { DEFAULT_READINESS_LIMITS, type ReadinessFacts } from '../../src/judgeme
 import { checkReadiness, type ReadinessResult } from '../../src/judgement/readiness/readiness.ts'
 import { claimGoodNews } from '../../src/model/evidence.ts'
 import { type KafkaToolInput, pipeToolInput } from '../../src/model/kafka-tools.ts'
-import { valueOr } from '../../src/model/known.ts'
 import type { NodePrecautions } from '../../src/model/node.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { SCENARIOS_BY_RTO } from '../../src/scenarios/index.ts'
+import { valueOr } from './facts.ts'
 import { SAMPLE_EVIDENCE } from './grades.ts'
 import { asKnown, makeHealthySurvey, SURVEY_TIME } from './survey.ts'
 

@@ -2,7 +2,7 @@
 // the operators of topics and users (T). Only the last need a real Kafka.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
-import { valueOr } from '../../src/model/known.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { defineStrimziLab, KAFKA_NAME, type StrimziLabClient, UNDECLARED_ACL } from '../lab/strimzi/test-cluster.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 

@@ -2,7 +2,7 @@
 // through kills. KDR_GIGABYTES is the size of the large topic.
 import type { ChildProcess } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
-import { valueOr } from '../../src/model/known.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { expectExit, listIntentKeys, parseEvents } from '../real/kdr-run.ts'
 import { KILL_PRELOAD } from '../real/kill-and-resume.ts'
 import { AUTHORIZER, startLosableNode } from '../real/live-clients/losable-node.ts'

@@ -3,7 +3,7 @@
 import type { ChildProcess } from 'node:child_process'
 import { appendFileSync, rmSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
-import { valueOr } from '../../src/model/known.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { expectExit, flattenOutput } from '../real/kdr-run.ts'
 import { KILL_PRELOAD } from '../real/kill-and-resume.ts'
 import { prepareConnect, prepareStreams } from '../real/live-clients/frameworks.ts'

@@ -5,7 +5,7 @@ import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import { openHosts } from '../../src/adapters/hosts/open-hosts.ts'
 import { checkPlatformAccess } from '../../src/cli/commands/doctor/platform.ts'
 import { spellCommands } from '../../src/model/advice.ts'
-import { valueOr } from '../../src/model/known.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { renderWriteFileScript, runOnHost } from '../hosts/kafka-hosts.ts'
 import { waitUntil } from '../real/waiting.ts'
 

@@ -1,9 +1,9 @@
 // The fence on Kafka's own authorizer, where kdr is no super user. kdr has the login `java`, the client `rdkafka`.
 import { expect, it } from 'vitest'
 import { systemClock } from '../../src/adapters/system/clock.ts'
-import { valueOr } from '../../src/model/known.ts'
 import type { WriteWorld } from '../../src/ports/world.ts'
 import { deleteFenceAcls, raiseClientFence } from '../../src/steps/restore/raise-fence.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { AUTHORIZER, startLosableNode } from '../real/live-clients/losable-node.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 import { parseAcl } from '../simulated/authorizer.ts'

@@ -2,7 +2,7 @@
 // builds the cluster again from a backup alone, and the application goes on with its old certificate.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { expect, it } from 'vitest'
-import { valueOr } from '../../src/model/known.ts'
+import { valueOr } from '../helpers/facts.ts'
 import { type DisasterLab, type StrimziDiagnosis, useDisasterLab } from '../lab/strimzi/disaster-lab.ts'
 import { defineStrimziLab, KAFKA_NAME, UNDECLARED_ACL } from '../lab/strimzi/test-cluster.ts'
 import { expectExit } from '../real/kdr-run.ts'

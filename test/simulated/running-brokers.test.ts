@@ -8,9 +8,11 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { getBrokerStatus, isOutOfService } from '../../src/judgement/brokers/status.ts'
 import { minIsrGuard } from '../../src/judgement/guards/partitions.ts'
 import { getZooKeeperView } from '../../src/judgement/survey-views.ts'
-import { listPartitionRows, STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { listAllPartitions } from '../../src/model/facts.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { minutes, seconds } from '../../src/units.ts'
+import { withFacts } from '../helpers/facts.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
@@ -81,7 +83,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       await inject(simulation, 'expire-certificate', 1)
       await inject(simulation, 'kill-broker', 3)
       const now = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
-      expect(listPartitionRows(now).every(({ isr }) => isr.includes(3))).toBe(true)
+      expect(listAllPartitions(withFacts(now, 'partitions')).every(({ isr }) => isr.includes(3))).toBe(true)
       expect(minIsrGuard().check(now, { broker: 1 })[0]?.because).toContain('below min.insync.replicas')
     })
 

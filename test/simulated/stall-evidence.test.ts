@@ -7,13 +7,15 @@ import { createRedactor } from '../../src/engine/redact.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { classifyFailure } from '../../src/judgement/brokers/classify-failure.ts'
 import { spellCommands } from '../../src/model/advice.ts'
-import { DIAGNOSIS_ASPECTS, listPartitionRows, type Survey } from '../../src/model/survey.ts'
+import { listAllPartitions } from '../../src/model/facts.ts'
+import { DIAGNOSIS_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import type { BrokerPing } from '../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { partitionsScenario } from '../../src/scenarios/partitions/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
+import { withFacts } from '../helpers/facts.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { formatScreen } from './diagnose-screen.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -133,7 +135,7 @@ it('does not look for repeated errors in a healthy cluster', async () => {
 describe('a broker that no controller has reached', () => {
   const diagnose = async (controllerLog: readonly string[], ago = 0) => {
     const simulation = await openCluster()
-    for (const row of listPartitionRows(await survey(simulation))) {
+    for (const row of listAllPartitions(withFacts(await survey(simulation), 'partitions'))) {
       const partition = simulation.state.partition(row.topic, row.partition)
       if (partition !== undefined) partition.isr = partition.isr.filter((id) => id !== 2)
     }

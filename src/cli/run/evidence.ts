@@ -20,7 +20,7 @@ const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
 export const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal): Promise<Survey> => {
   const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
   const { rebuild } = ports.platform
-  const isGone = survey.members.known && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
+  const isGone = hasFacts(survey, 'members') && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
   if (!isGone || rebuild?.saved === undefined) return survey
   const volumes = await rebuild.unusedVolumes(ports.clock.deadline(VOLUMES_TIMEOUT_MS, signal)).catch(() => null)
   return volumes === null ? survey : { ...survey, volumes: known(volumes, 'volumes of the platform') }

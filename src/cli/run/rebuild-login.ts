@@ -10,6 +10,7 @@ import {
   SAMPLE_NEW_TOPIC,
 } from '../../judgement/rebuild-login.ts'
 import { isManagedService } from '../../model/capabilities.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { type Known, toUnknownCode } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { AclOperations } from '../../ports/kafka-backup.ts'
@@ -57,7 +58,7 @@ export const checkRebuildLogin = async (
   const { signal } = invocation.interruption
   const hasRebuildLogin = world.settings.withRebuildLogin !== undefined
   if (!survey.clusterId.known || isManagedService(survey)) return null
-  if (findOperator(survey) !== null && !hasRebuildLogin) return null
+  if (hasFacts(survey, 'members') && findOperator(survey) !== null && !hasRebuildLogin) return null
 
   try {
     const facts = hasRebuildLogin

@@ -3,7 +3,7 @@
 import { compact } from '../../collections.ts'
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { findFailureCause } from '../../model/failure-causes.ts'
-import { valueForDisplay, valueOr, valueOrSafeChoice } from '../../model/known.ts'
+import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown, type NodeRollout } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncatedNames } from '../findings.ts'
@@ -43,7 +43,7 @@ const describeRollback = (rollout: NodeRollout | undefined): Message | undefined
     : advise`find the last revision that worked: ${shellLine(rollout.history)}; then put its number into: ${rollout.command}`
 
 /** Describes the rollout that has broken some of these nodes, and how to roll it back. Null if it has broken none. */
-export const findBadRollout = (now: Survey, nodes = valueOr(now.members, [])) => {
+export const findBadRollout = (now: Survey, nodes = valueForDisplay(now.members, [])) => {
   const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
   const [first] = broken
   if (first === undefined) return null
@@ -76,7 +76,7 @@ export const needsNewPod = (now: Survey, node: ClusterNode): boolean =>
   hasOldRevision(node) && !listBrokersOnNodes(now, [node.name]).some((id) => isBrokerUp(now, id))
 
 export const listOldRevisionNodes = (now: Survey): readonly ClusterNode[] =>
-  valueOr(now.members, []).filter((node) => needsNewPod(now, node))
+  valueForDisplay(now.members, []).filter((node) => needsNewPod(now, node))
 
 export const describeOldRevision = (nodes: readonly ClusterNode[]): string =>
   `${joinTruncatedNames(nodes)} cannot start on an old revision of the StatefulSet, and Kubernetes replaces no such pod`

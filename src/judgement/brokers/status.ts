@@ -2,7 +2,14 @@
 // necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
 // registered. Without one, its status is unknown.
 import { isFullVolume } from '../../model/disks.ts'
-import { explainUnread, type Fact, hasFacts, listAllBrokerIds, type UnreadFact } from '../../model/facts.ts'
+import {
+  explainUnread,
+  type Fact,
+  hasFacts,
+  listAllBrokerIds,
+  listNodesWithoutBroker,
+  type UnreadFact,
+} from '../../model/facts.ts'
 import {
   isKnownAs,
   isKnownFalse,
@@ -21,14 +28,13 @@ import {
   findBrokerById,
   findBrokerNode,
   isQuorumHidden,
-  listSurveyedBrokerIds,
   type Survey,
   type SurveyedBroker,
 } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, formatInstant, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
-import { describeLoggedDamage, getKraftView, isMisadvertised, listNodesWithoutBroker } from '../survey-views.ts'
+import { describeLoggedDamage, getKraftView, isMisadvertised } from '../survey-views.ts'
 
 export type BrokerState = 'up' | 'down' | 'hung' | 'starting' | 'unknown'
 
@@ -80,7 +86,7 @@ export const isOutOfService = (survey: Survey, id: number): boolean => {
  */
 export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
-  if (broker === undefined || broker.member.known || !survey.members.known) return false
+  if (broker === undefined || broker.member.known || !hasFacts(survey, 'members')) return false
   return listNodesWithoutBroker(survey).length === 0 && isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)
 }
 
@@ -224,8 +230,8 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
   return isOutOfFiles ? { cause: 'open-files', because: `${name}: its log says "Too many open files"` } : null
 }
 
-export const listExpiredCertificates = (survey: Survey): readonly number[] =>
-  listSurveyedBrokerIds(survey).filter((id) => findConnectionFailure(survey, id)?.cause === 'certificate')
+export const listExpiredCertificates = (survey: Survey, brokers: readonly number[]): readonly number[] =>
+  brokers.filter((id) => findConnectionFailure(survey, id)?.cause === 'certificate')
 
 const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
   const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`

@@ -349,6 +349,8 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
  * Finds a Kubernetes operator that does not run, or that kdr has paused. A pause that a person has set is no problem.
  */
 const checkOperator = (survey: Survey): RuleResult => {
+  // The rules for outages report unread nodes.
+  if (!hasFacts(survey, 'members')) return RULE_NOT_APPLICABLE
   const operator = findOperator(survey)
   if (operator === null) return RULE_NOT_APPLICABLE
   const { pause, isRunning, commands } = operator

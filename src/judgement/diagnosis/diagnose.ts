@@ -18,6 +18,7 @@ import {
 } from '../../model/advice.ts'
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
+import { hasFacts } from '../../model/facts.ts'
 import {
   type Diagnosis,
   type DiagnosisClue,
@@ -245,7 +246,9 @@ export const createDiagnoser =
     const matched = addFullDisks(createRuleMatcher(table)(survey, context), survey)
     const diagnosis = addFailingStarts(addQuorumRepair(matched, survey), survey)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
-    const notes = describeOperator(survey, compact(down.map((id) => findBrokerNode(survey, id))))
+    const notes = !hasFacts(survey, 'members')
+      ? []
+      : describeOperator(survey, compact(down.map((id) => findBrokerNode(survey, id))))
     return {
       ...diagnosis,
       because: joinAdvice([diagnosis.because, ...notes.filter((note) => note !== diagnosis.because)], '; '),

@@ -2,6 +2,7 @@
 // marks the platform's objects when it changes them. So this also finds the changes of a run on another machine.
 
 import { formatManageCommand, listUnmanagedTopics } from '../../model/contents.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
@@ -29,6 +30,7 @@ const listUnmanagedByKdr = ({ declarations }: Survey): readonly LeftChange[] => 
  * recovery ends it, after it has checked that they may start.
  */
 const listPauseByKdr = (survey: Survey): readonly LeftChange[] => {
+  if (!hasFacts(survey, 'members')) return []
   const operator = findOperator(survey)
   if (operator?.pause?.run == null || listHeldNodes(survey).length > 0) return []
   const what = `${describePause(operator)}. Once that run has ended, this ends the pause:`

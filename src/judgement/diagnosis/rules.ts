@@ -6,6 +6,7 @@ import { groupBy } from '../../collections.ts'
 import { advise, asNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Evidence } from '../../model/evidence.ts'
+import { hasFacts, listIdlessStoppedNodes, listUnmatchedBrokerNodes } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
@@ -14,8 +15,6 @@ import {
   type DependencyLayer,
   type DiagnosisClue,
   findBrokerById,
-  listIdlessStoppedNodes,
-  listUnmatchedBrokerNodes,
   type ProblemVerdict,
   type Survey,
   type UnfinishedRestore,
@@ -167,7 +166,7 @@ export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): 
     ids,
     status: new Map(ids.map((id) => [id, getBrokerStatus(survey, id)])),
     nodeless: ids.filter((id) => isBrokerWithoutNode(survey, id)),
-    nodesWithoutId: listUnmatchedBrokerNodes(survey),
+    nodesWithoutId: hasFacts(survey, 'members') ? listUnmatchedBrokerNodes(survey) : [],
     uninspectedNodes: listNames(
       valueOrSafeChoice(survey.members, []).filter(
         (node) => node.roles.includes('broker') && !node.id.known && hasUninspectedDisks(node),
@@ -297,7 +296,7 @@ export const adviseBeforeRestart = (facts: DiagnosisFacts, recovery: readonly st
   const { survey, ids } = facts
   const command = ['recover', ...recovery]
   // A restart helps only with a new certificate, and kdr cannot see the files from which a broker would load it.
-  const expired = listExpiredCertificates(survey)
+  const expired = listExpiredCertificates(survey, ids)
   if (expired.length > 0)
     return { advice: `renew the certificate of ${nameBrokers(expired)}, then restart with`, command }
 
@@ -319,6 +318,7 @@ export const adviseBeforeRestart = (facts: DiagnosisFacts, recovery: readonly st
 export const diagnoseIdlessNode = (facts: DiagnosisFacts): RuleResult | null => {
   const { down, unknown, nodesWithoutId } = groupBrokersNotUp(facts)
   const [broker] = down
+  if (!hasFacts(facts.survey, 'members')) return null
   const [node] = listIdlessStoppedNodes(facts.survey)
   // The sum is 2 if this broker and this node are the only problems.
   if (broker === undefined || node === undefined || down.length + unknown.length + nodesWithoutId.length !== 2)

@@ -7,7 +7,7 @@ import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import { listAllBrokerIds, listNodesWithRole, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, type GuardId, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
@@ -18,7 +18,7 @@ import {
   type PartitionRow,
   type PartitionTable,
 } from '../../model/partitions.ts'
-import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import {
   findConnectionFailure,
   getBrokerStatus,

@@ -15,10 +15,16 @@ import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { listLoggedSegments } from '../../model/damaged-files/table.ts'
 import { RESTORE_EPOCHS_BY_HAND } from '../../model/damaged-files/tiering.ts'
-import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
+import {
+  explainUnread,
+  hasFacts,
+  listAllBrokerIds,
+  listNodesWithRole,
+  listUnmatchedBrokerNodes,
+} from '../../model/facts.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
 import {
@@ -419,6 +425,22 @@ export const recordLossGuard = <T>(
       return hasFacts(now, 'brokers')
         ? checkBrokers(now, facts(), brokers)
         : buildUnknownRefusal('UNCLEAN', explainUnread(now, 'brokers').unknown, [])
+    },
+  })
+
+/** `recordLossGuard` for a step that starts nodes. Without the list of brokers, it refuses every node that runs one. */
+export const recordLossOnNodesGuard = <T>(
+  facts: () => ReplicaFacts,
+  starting: (now: Survey, target: T) => readonly string[],
+): Guard<T> =>
+  defineGuard({
+    name: 'UNCLEAN',
+    needs: ['members'],
+    check: (now, target) => {
+      const nodes = starting(now, target)
+      return !now.brokers.known && listNodesWithRole(now, 'broker').some(({ name }) => nodes.includes(name))
+        ? buildUnknownRefusal('UNCLEAN', explainUnread(now, 'brokers').unknown, nodes)
+        : recordLossGuard(facts, () => listBrokersOnNodes(now, nodes)).check(now, target)
     },
   })
 

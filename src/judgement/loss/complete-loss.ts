@@ -5,9 +5,9 @@
 import type { StepResolution } from '../../engine/step.ts'
 import { advise, adviseDoctor, asNext, formatGoneCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../model/contents.ts'
-import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
-import { valueOr, valueOrSafeChoice } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
@@ -40,8 +40,8 @@ const dataKept = (because: string, instead: Message) => ({ state: 'kept', becaus
 const dataUnseen = (because: string, instead: Message): CompleteLossVerdict => ({ state: 'unseen', because, instead })
 
 /** Nodes that store data of the cluster. */
-export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
-  valueOr(members, []).filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
+export const listDataNodes = ({ members }: SurveyWith<'members'>): readonly ClusterNode[] =>
+  members.value.filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
 
 /** Advises the recovery that keeps the remaining data. A lost quorum is repaired first. */
 export const adviseRecovery = (now: Survey): Message =>
@@ -53,7 +53,7 @@ const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: D
 /**
  * Advises one command that gives up all nodes whose disks kdr cannot see, so the operator is not refused once per node.
  */
-const adviseGivingUp = (now: Survey, declared: DeclaredLosses): Message => {
+const adviseGivingUp = (now: SurveyWith<'members'>, declared: DeclaredLosses): Message => {
   const unseenNodes = listDataNodes(now)
     .filter(({ volumes }) => volumes.length === 0 || volumes.some(({ state }) => !state.known))
     .filter((node) => !isDeclaredGone(node, declared))
@@ -65,7 +65,7 @@ const adviseGivingUp = (now: Survey, declared: DeclaredLosses): Message => {
 
 /** Returns why the volume does not count as lost, or null if it is lost. */
 const checkVolumeLost = (
-  now: Survey,
+  now: SurveyWith<'members'>,
   node: ClusterNode,
   { path, backing, state }: NodeVolume,
   declared: DeclaredLosses,
@@ -82,7 +82,11 @@ const checkVolumeLost = (
 }
 
 /** Returns why the data of the node does not count as lost, or null if all of it is lost. */
-const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses): CompleteLossVerdict | null => {
+const checkNodeLost = (
+  now: SurveyWith<'members'>,
+  node: ClusterNode,
+  declared: DeclaredLosses,
+): CompleteLossVerdict | null => {
   const judged = node.volumes
     .map((volume) => checkVolumeLost(now, node, volume, declared))
     .filter((each) => each !== null)
@@ -100,7 +104,10 @@ const REBIND_ADVICE =
   '(docs/reference/strimzi.md has the steps)'
 
 /** Returns a verdict if a volume that no node uses may still have data, and null otherwise. */
-const checkUnusedVolumes = (now: Survey, { gone, goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
+const checkUnusedVolumes = (
+  now: SurveyWith<'members'>,
+  { gone, goneNodes }: DeclaredLosses,
+): CompleteLossVerdict | null => {
   if (!now.volumes.known)
     return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, adviseDoctor())
 

@@ -3,7 +3,7 @@
 // when it is elected.
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { toEvidence } from '../../model/evidence.ts'
-import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey, TieredLog } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -30,7 +30,7 @@ export const lacksTieredEpochs = (now: Survey, { topic, epoch, end, logStart }: 
   epoch === null && end > (logStart ?? 0) && (isTopicTiered(now, topic) ?? logStart !== undefined)
 
 export const listTieredLogs = ({ tiered }: Survey): readonly TieredLog[] =>
-  tiered === undefined ? [] : valueOr(tiered, [])
+  tiered === undefined ? [] : valueOrSafeChoice(tiered, [])
 
 /**
  * Names the tiered replicas whose leader epochs do not reach back to the log start. Returns null if kdr has seen none.

@@ -32,7 +32,9 @@ import { MAX_ITEMS_PER_COMMAND } from './cluster.ts'
 
 /** Nodes that store data and are not scaled down. */
 const listActiveDataNodes = (survey: Survey): Known<readonly ClusterNode[]> =>
-  mapKnown(survey.members, () => listDataNodes(survey).filter((node) => !isWaitingFor(node, 'ScaledDown')))
+  !hasFacts(survey, 'members')
+    ? survey.members
+    : mapKnown(survey.members, () => listDataNodes(survey).filter((node) => !isWaitingFor(node, 'ScaledDown')))
 
 const NO_NODE_ANSWER: ReadinessAnswer = unknownReadiness('kdr found no node')
 

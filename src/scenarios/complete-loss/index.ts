@@ -19,6 +19,7 @@ import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagn
 import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, listDataNodes, toLossResolution } from '../../judgement/loss/complete-loss.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -35,6 +36,7 @@ const areDisksKnown = ({ volumes }: ClusterNode): boolean =>
  * the operator can declare those disks lost.
  */
 const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: Message } => {
+  if (!hasFacts(survey, 'members')) return {}
   const nodes = listDataNodes(survey)
   const unseen = nodes.filter((node) => !areDisksKnown(node))
   if (unseen.length === 0 || !nodes.every(({ state }) => isKnownAs(state, 'stopped'))) return {}

@@ -13,17 +13,17 @@ import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
 import { advise, adviseDoctor, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import {
+  explainUnread,
+  hasFacts,
+  listIdlessStoppedNodes,
+  listNodesWithRole,
+  listUnmatchedBrokerNodes,
+  type SurveyWith,
+} from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
-import {
-  type Diagnosis,
-  findBrokerNode,
-  listIdlessStoppedNodes,
-  listUnmatchedBrokerNodes,
-  nameVerdict,
-  type Survey,
-} from '../../model/survey.ts'
+import { type Diagnosis, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
 import { isAutoRestarting, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
@@ -83,8 +83,7 @@ export const resolveFailedBroker = (
   diagnosis: Diagnosis,
   { broker: requested, serving }: FailedBrokerCriteria,
 ): StepResolution<FailedBroker> => {
-  if (!now.members.known)
-    return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const quorumProblem = findCoordinationProblem(now)
   if (quorumProblem !== null) return quorumProblem
   if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
@@ -146,7 +145,7 @@ const explainUninspectedNodes = (now: Survey): StepResolution<never> | null => {
  * not reveal that id. Returns null if there is no such node, or if kdr cannot tell the id of some node for another
  * reason.
  */
-export const explainIdlessNodes = (now: Survey): StepResolution<never> | null => {
+export const explainIdlessNodes = (now: SurveyWith<'members'>): StepResolution<never> | null => {
   const nodes = listIdlessStoppedNodes(now).filter((node) => !isAutoRestarting(node) && !hasUninspectedDisks(node))
   const brokersWithoutNode = valueForDisplay(now.brokers, []).flatMap(({ id, member }) => (member.known ? [] : [id]))
   if (nodes.length === 0 || nodes.length < listUnmatchedBrokerNodes(now).length) return explainUninspectedNodes(now)
@@ -199,7 +198,7 @@ export const describeBrokerMove = (now: Survey, { broker, member }: FailedBroker
 }
 
 /** Describes a broker as the target of a recovery. The result is unknown while kdr cannot see which node runs it. */
-const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResolution<FailedBroker> => {
+const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: string): StepResolution<FailedBroker> => {
   const node = findBrokerNode(now, broker)
   if (node === undefined && isBrokerWithoutNode(now, broker))
     return {
@@ -234,7 +233,10 @@ const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResol
 }
 
 /** Describes all brokers of an outage as targets, or returns the first refusal. */
-export const toFailedBrokers = (now: Survey, brokers: readonly number[]): StepResolution<readonly FailedBroker[]> => {
+export const toFailedBrokers = (
+  now: SurveyWith<'members'>,
+  brokers: readonly number[],
+): StepResolution<readonly FailedBroker[]> => {
   const failed: FailedBroker[] = []
   for (const broker of brokers) {
     const found = toFailedBroker(now, broker, 'multi-broker')

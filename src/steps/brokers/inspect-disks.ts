@@ -3,9 +3,15 @@
 import type { Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
-import { hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
+import {
+  hasFacts,
+  listAllBrokerIds,
+  listNodesWithRole,
+  listUnmatchedBrokerNodes,
+  type SurveyWith,
+} from '../../model/facts.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
-import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
@@ -17,7 +23,7 @@ import { OUTAGE_ASPECTS } from './outage.ts'
 
 /** Whether some broker is down, and its node or its disk is not known. */
 const hasUninspectedDeadBroker = (now: Survey): boolean =>
-  !now.brokers.known ||
+  !hasFacts(now, 'members', 'brokers') ||
   now.brokers.value.length === 0 ||
   listUnmatchedBrokerNodes(now).length > 0 ||
   now.brokers.value.some(({ id, member }) => {

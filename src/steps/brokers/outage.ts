@@ -10,15 +10,14 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { hasFacts, listAllPartitions } from '../../model/facts.ts'
 import {
-  type Diagnosis,
+  explainUnread,
+  hasFacts,
+  listAllPartitions,
   listUnmatchedBrokerNodes,
-  nameVerdict,
-  STANDARD_ASPECTS,
-  type Survey,
-  type SurveyAspect,
-} from '../../model/survey.ts'
+  type SurveyWith,
+} from '../../model/facts.ts'
+import { type Diagnosis, nameVerdict, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
@@ -46,7 +45,7 @@ export interface BrokerOutage {
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 /** Groups the brokers by their state. It refuses if a state is not known, or if `gone` names a broker that is up. */
-const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<BrokersByFate> => {
+const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): StepResolution<BrokersByFate> => {
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
   const ids = now.brokers.value.map(({ id }) => id)
@@ -91,8 +90,7 @@ export const resolveBrokerOutage = (
   gone: readonly number[],
   ifNeeded = false,
 ): StepResolution<BrokerOutage> => {
-  if (!now.members.known)
-    return { unknown: `the platform could not be read: ${now.members.why}`, hint: adviseOnUnknown(now.members) }
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: advise`${nameVerdict(diagnosis.verdict, now)}: ${diagnosis.because}` }
 

@@ -10,13 +10,13 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { listUnsafeFullDiskBrokers } from '../../judgement/full-disks.ts'
 import { defineGuard, prefixRefusals } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
-import { recordLossGuard } from '../../judgement/guards/replicas.ts'
+import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import { checkNodesStartingTogether, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { isKnownAs, valueForDisplay, valueOr } from '../../model/known.ts'
+import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { formatKubectlAt } from '../../model/location.ts'
 import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
@@ -163,8 +163,8 @@ interface RecreateSetsTarget {
  * Returns the pods that would start as soon as the StatefulSet is recreated: those that it has not created yet, and
  * those that still have an old revision.
  */
-const listMissingPods = (now: Survey, { members, sets }: RecreateSetsTarget): readonly string[] =>
-  valueOr(now.members, []).flatMap((node) => {
+const listMissingPods = (now: SurveyWith<'members'>, { members, sets }: RecreateSetsTarget): readonly string[] =>
+  now.members.value.flatMap((node) => {
     const isReplaced = hasOldRevision(node) && sets.some(({ name }) => name === getNodeStatefulSet(node)?.name)
     return isReplaced || (members.includes(node.name) && isWaitingFor(node, 'NotCreated')) ? [node.name] : []
   })
@@ -176,7 +176,7 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> =>
     needs: ['members'],
     check: (now, target) =>
       listMissingPods(now, target).map((name) => {
-        const losses = recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
+        const losses = recordLossOnNodesGuard(disks.facts, () => [name]).check(now, target)
         const instead =
           `${formatKubectlAt(now.target, `scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0`)}, ` +
           'then start the recovery again: kdr then starts one pod at a time'

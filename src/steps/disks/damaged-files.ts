@@ -39,7 +39,7 @@ import {
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
-import { recordLossGuard } from '../../judgement/guards/replicas.ts'
+import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
@@ -333,10 +333,10 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
         : null,
   }),
   // Do not discard a replica that has records which its leader lacks, or start a broker that would lose records.
-  recordLossGuard(disks.facts, (now, target) =>
+  recordLossOnNodesGuard(disks.facts, (now, target) =>
     startsByItself(now, target) ||
     (target.uid === null && target.findings.some((each) => each.partition !== null || movesWholeDir(each)))
-      ? listBrokersOnNodes(now, [target.member])
+      ? [target.member]
       : [],
   ),
 ]

@@ -28,10 +28,17 @@ import {
   type ReplicaMove,
 } from '../../judgement/plans/reassignment.ts'
 import { createStallDetector, type ReplicaStall, reportStalls } from '../../judgement/plans/stalled-replicas.ts'
-import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import {
+  explainUnread,
+  hasFacts,
+  listAllBrokerIds,
+  listAllPartitions,
+  listIdlessStoppedNodes,
+  type SurveyWith,
+} from '../../model/facts.ts'
 import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
-import { listIdlessStoppedNodes, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
@@ -227,7 +234,7 @@ export const excludeGoneBrokers =
     const brokers = valueOrSafeChoice(now.brokers, [])
     // Also remove the nodes whose broker id is unknown. Once their replicas have moved, kdr can no longer match them to
     // a broker.
-    const idless = new Set(listIdlessStoppedNodes(now).map(({ name }) => name))
+    const idless = new Set(hasFacts(now, 'members') ? listIdlessStoppedNodes(now).map(({ name }) => name) : [])
     const goneNodes = new Set([
       ...brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])),
       ...outage

@@ -28,9 +28,16 @@ import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/q
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
 import { advise, joinAdvice, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import {
+  explainUnread,
+  hasFacts,
+  listAllBrokerIds,
+  listAllPartitions,
+  listUnmatchedBrokerNodes,
+  type SurveyWith,
+} from '../../model/facts.ts'
 import { isKnownFalse, known } from '../../model/known.ts'
-import { findBrokerById, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
@@ -156,7 +163,9 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
       brokers.reduce((survey, id) => {
         // Do not predict the return of a broker that has no node and appears only in replica lists.
         const back = known(
-          findBrokerNode(now, id) !== undefined || listUnmatchedBrokerNodes(now).length > 0,
+          findBrokerNode(now, id) !== undefined ||
+            !hasFacts(now, 'members') ||
+            listUnmatchedBrokerNodes(now).length > 0,
           'projected',
         )
         return projectBroker(survey, id, { registered: back, reachable: back, advertised: back })
@@ -276,6 +285,7 @@ const listBrokersNotUp = (now: SurveyWith<'brokers'>): readonly number[] =>
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
   if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   // A running broker whose status is unknown is not restarted: the verification checks it again.
   const down = listBrokersNotUp(now).filter(
     (id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running',

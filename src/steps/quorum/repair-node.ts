@@ -12,7 +12,7 @@ import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/cl
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
-import { recordLossGuard } from '../../judgement/guards/replicas.ts'
+import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import {
   listCoStartedPods,
   type QuorumGuardTarget,
@@ -326,7 +326,7 @@ export const startQuorumNode = (
     budget: { expected: seconds(30), deadline: minutes(6) },
     guards: [
       ...quorumStartGuards<QuorumNodeTarget>(),
-      recordLossGuard(inputs.disks.facts, (now, { member, besides }) => listBrokersOnNodes(now, [member, ...besides])),
+      recordLossOnNodesGuard(inputs.disks.facts, (_, { member, besides }) => [member, ...besides]),
     ],
     ...(id === 'start-member' && { requiredNode: inputs.member }),
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),

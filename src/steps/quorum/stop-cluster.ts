@@ -21,11 +21,11 @@ import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { kdr } from '../../model/advice.ts'
-import type { SurveyWith } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
-import { findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildStopStep, getNodeStatefulSet, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
@@ -189,6 +189,7 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
 
       const unmatched = brokers.value.find(({ member }) => !member.known)
       if (unmatched !== undefined) return { unknown: `kdr cannot see which node runs broker ${unmatched.id}` }
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const nameless = listUnmatchedBrokerNodes(now)
       if (nameless.length > 0) return { unknown: `kdr cannot see which broker runs in ${joinTruncated(nameless)}` }
 

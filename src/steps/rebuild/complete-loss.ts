@@ -20,8 +20,8 @@ import {
   toLossResolution,
 } from '../../judgement/loss/complete-loss.ts'
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
-import type { ClusterContents } from '../../model/contents.ts'
-import { isInfrastructureTopic } from '../../model/contents.ts'
+import { type ClusterContents, isInfrastructureTopic } from '../../model/contents.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -66,7 +66,7 @@ const STARTUP_GRACE_MS = minutes(1)
  */
 const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
   const rebuiltNodes =
-    how !== 'built'
+    how !== 'built' || !hasFacts(now, 'members')
       ? []
       : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
   return rebuiltNodes.reduce(
@@ -76,6 +76,7 @@ const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
 }
 
 const hasStartingNodes = (now: Survey): boolean =>
+  hasFacts(now, 'members') &&
   listDataNodes(now).some(
     ({ state, startedAt }) =>
       isKnownAs(state, 'running') && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS,

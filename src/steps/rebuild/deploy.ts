@@ -22,12 +22,13 @@ import { defineGuard } from '../../judgement/guards/define.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts, listUnmatchedBrokerNodes } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { describeMove, formatLocation, type PlatformLocation } from '../../model/location.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
-import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
-import type { WriteWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { applyRefusal, trackRefusal } from './refused-login.ts'
@@ -62,8 +63,8 @@ const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> 
   })
 
 const checkClusterBuilt = (now: Survey): StepProgress => {
+  if (!hasFacts(now, 'members')) return { state: 'unknown', detail: explainUnread(now, 'members').unknown }
   const nodes = listDataNodes(now)
-  if (!now.members.known) return { state: 'unknown', detail: `the nodes could not be read: ${now.members.why}` }
   const running = nodes.filter(({ state }) => isKnownAs(state, 'running')).length
   const measure = { done: running, total: nodes.length, unit: 'nodes' }
   const detail = `${running} of ${plural(nodes.length, 'node')} run`
@@ -79,7 +80,8 @@ const checkClusterBuilt = (now: Survey): StepProgress => {
 }
 
 const checkBrokersRegistered = (now: Survey): StepProgress => {
-  if (!now.brokers.known) return { state: 'unknown', detail: `the brokers could not be read: ${now.brokers.why}` }
+  if (!hasFacts(now, 'brokers', 'members'))
+    return { state: 'unknown', detail: explainUnread(now, 'brokers', 'members').unknown }
   const ids = now.brokers.value.map(({ id }) => id)
   const notUp = ids.filter((id) => !isBrokerUp(now, id))
   // These broker nodes are on the platform, but kdr cannot match them to a broker id yet.
@@ -240,6 +242,11 @@ const trackRejectedLogin = (now: Survey, target: NewNodes): NewNodes => ({
   refusedSince: trackRefusal(now, target.refusedSince ?? null),
 })
 
+const countNewNodes = async (world: ReadWorld) => {
+  const now = await world.survey()
+  return hasFacts(now, 'members') ? { target: { nodes: listDataNodes(now).length } } : explainUnread(now, 'members')
+}
+
 /** Builds the step that waits until a majority follows one leader. Running processes alone prove nothing. */
 export const waitForNewQuorum = (): Step =>
   waitFor<NewNodes>({
@@ -248,7 +255,7 @@ export const waitForNewQuorum = (): Step =>
     why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
     aspects: ['members', 'coordination', 'refusal'],
     budget: { expected: seconds(30), deadline: minutes(10) },
-    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
+    resolve: countNewNodes,
     preview: (_, commands) => ({ sentence: 'wait until a majority follows one leader', commands: [commands.list()] }),
     track: trackRejectedLogin,
     done: (now, { refusedSince = null }) => applyRefusal(checkQuorumElected(now), now, refusedSince),
@@ -261,7 +268,7 @@ export const waitForNewBrokers = (): Step =>
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',
     aspects: ['members', 'brokers', 'coordination', 'refusal'],
     budget: { expected: minutes(1), deadline: minutes(20) },
-    resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
+    resolve: countNewNodes,
     preview: (_, commands) => ({
       sentence: 'wait until every broker is registered and answers',
       commands: [commands.kafka('kafka-broker-api-versions', [])],

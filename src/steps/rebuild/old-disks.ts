@@ -27,7 +27,7 @@ import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { buildOwnKeptDir } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
-import { hasFacts, listAllPartitions } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, type Known, known, listKnownValues, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type NodeVolume } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -61,18 +61,19 @@ const PARALLEL_LISTINGS = 4
 
 const hasData = ({ state }: NodeVolume): boolean => isKnownAs(state, 'intact')
 const isBroker = ({ roles }: ClusterNode): boolean => roles.includes('broker')
-const listNodesWithData = (now: Survey): readonly ClusterNode[] =>
+const listNodesWithData = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
   listDataNodes(now).filter(({ volumes }) => volumes.some(hasData))
-const listUnstoppedNodes = (now: Survey): readonly string[] => listNodesToStop(now, listNames(listDataNodes(now)))
+const listUnstoppedNodes = (now: SurveyWith<'members'>): readonly string[] =>
+  listNodesToStop(now, listNames(listDataNodes(now)))
 
-const listDiskClusterIds = (now: Survey): readonly string[] =>
+const listDiskClusterIds = (now: SurveyWith<'members'>): readonly string[] =>
   listDataNodes(now)
     .flatMap(({ volumes }) => volumes.filter(hasData))
     .flatMap(({ clusterId }) => compact(listKnownValues([clusterId])))
 
 /** Returns the survey as it would be once the data of every disk is moved aside. */
-const projectDataSetAside = (now: Survey): Survey =>
-  listNodesWithData(now).reduce(
+const projectDataSetAside = (now: SurveyWith<'members'>): Survey =>
+  listNodesWithData(now).reduce<Survey>(
     (after, { name }) =>
       withVolumesChanged(after, name, (volume) =>
         hasData(volume) ? { ...volume, state: asProjected('blank') } : volume,
@@ -86,7 +87,7 @@ const projectDataSetAside = (now: Survey): Survey =>
  */
 const compareDisks = async (
   { platform, clock }: ReadWorld,
-  now: Survey,
+  now: SurveyWith<'members'>,
   backup: BackedUpLogs,
 ): Promise<Known<BackupComparison>> => {
   const foreignClusterId = listDiskClusterIds(now).find((id) => id !== backup.clusterId)
@@ -109,7 +110,7 @@ const hasNestedVolumes = ({ volumes }: ClusterNode): boolean =>
   volumes.some((outer) => volumes.some(({ path }) => path.startsWith(`${outer.path}/`)))
 
 /** Returns what the operator must do about old disks before a restore, or null if kdr can set their data aside. */
-const findManualWork = ({ platform }: ReadWorld, now: Survey, backup: string): Message | null => {
+const findManualWork = ({ platform }: ReadWorld, now: SurveyWith<'members'>, backup: string): Message | null => {
   const nodes = listDataNodes(now)
   if (platform.rebuild === null || nodes.some((node) => node.operator !== undefined || hasNestedVolumes(node)))
     return advise`kdr cannot build a new cluster on these disks. Stop the clients, start the cluster if it is down, then replace
@@ -133,6 +134,7 @@ export const resolveOldDisks = async (
   inputs: OldDiskInputs,
   refusal: { readonly blocked: Message; readonly hint?: Message },
 ): Promise<StepResolution<string>> => {
+  if (!hasFacts(now, 'members')) return refusal
   const brokers = listNodesWithData(now).filter(isBroker)
   const isStopped = listUnstoppedNodes(now).length === 0
 
@@ -209,6 +211,7 @@ const compareBeforeStart = (find: NewestBackupFinder): Step =>
     budget: { expected: seconds(5), deadline: hours(1) },
     resolve: async (world) => {
       const now = await world.survey(['members'])
+      if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       const [clusterId] = listDiskClusterIds(now)
       const seesAllDisks = listDataNodes(now).every(({ volumes }) => volumes.every(({ state }) => state.known))
       const leaveToVerification = { nothing: 'the verification compares them' }
@@ -257,6 +260,7 @@ const allStoppedGuard: Guard<SetAsideTarget> = defineGuard({
 
 const resolveSetAside = async (world: ReadWorld, inputs: OldDiskInputs): Promise<StepResolution<SetAsideTarget>> => {
   const now = await world.survey()
+  if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const { state, because, instead: hint } = classifyCompleteLoss(now, inputs.declared)
   // `hint` advises what to do in place of a rebuild. It is null if no old data is left.
   if (hint === null) return { nothing: because }
@@ -311,7 +315,7 @@ export const setOldDisksAside = (inputs: OldDiskInputs, areOld: () => boolean): 
         await world.change.platform.moveAside({ name, uid: null }, entries, signal)
       }
     },
-    expect: projectDataSetAside,
+    expect: (now) => (hasFacts(now, 'members') ? projectDataSetAside(now) : now),
     done: (now, { nodes }) => {
       if (!now.members.known) return { state: 'unknown', detail: `the nodes could not be read: ${now.members.why}` }
       const left = nodes.filter(({ name, paths }) =>

@@ -4,6 +4,7 @@
 import type { StepProgress } from '../../engine/step.ts'
 import { findOperator } from '../../judgement/operator.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
+import { hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { formatDuration, type Instant, minutes } from '../../units.ts'
@@ -31,6 +32,8 @@ export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant
   if (why === null) return progress
 
   const waiting = { ...progress, state: 'under-way' as const }
+  // An operator may still create the login, so kdr gives up only if it sees that there is none.
+  if (!hasFacts(now, 'members')) return waiting
   const operator = findOperator(now)
   if (operator !== null)
     return { ...waiting, detail: `the brokers refuse kdr until ${operator.name} has created its login: ${why}` }

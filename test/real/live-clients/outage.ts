@@ -4,7 +4,7 @@
 import { expect } from 'vitest'
 import { groupBy } from '../../../src/collections.ts'
 import { toAclKey } from '../../../src/model/contents.ts'
-import { valueOr } from '../../../src/model/known.ts'
+import { valueOr } from '../../helpers/facts.ts'
 import { parseAcl } from '../../simulated/authorizer.ts'
 import { expectExit, grantRecovery } from '../kdr-run.ts'
 import { newDeadline, waitUntil } from '../waiting.ts'

@@ -1,6 +1,6 @@
 // How single readings become brokers, quorums and a partition table: agreement, disagreement, silence.
 import { describe, expect, it } from 'vitest'
-import { type Known, known, unknown, valueOr } from '../../../src/model/known.ts'
+import { type Known, known, unknown } from '../../../src/model/known.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import type { BrokerPing, MetadataView, QuorumState } from '../../../src/ports/kafka.ts'
 import { type BrokerSources, buildSurveyedBrokers, listAdvertisedEndpoints } from '../../../src/survey/brokers.ts'
@@ -8,6 +8,7 @@ import { buildKraftView } from '../../../src/survey/kraft.ts'
 import { buildPartitionTable } from '../../../src/survey/partitions.ts'
 import { buildZooKeeperView } from '../../../src/survey/zookeeper.ts'
 import type { ZooKeeperResponses } from '../../../src/survey/zookeeper-tree.ts'
+import { valueOr } from '../../helpers/facts.ts'
 import { asKnown, makeHealthySurvey, makeNode, makeRow, TEST_SOURCE, UNKNOWN_VALUE } from '../../helpers/survey.ts'
 
 const tableOf = (kind: 'zookeeper' | 'kraft' = 'zookeeper') => {

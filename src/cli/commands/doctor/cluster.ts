@@ -24,7 +24,7 @@ import {
 } from '../../../model/capabilities.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
-import { isKnownTrue, isUnknownBecause, type Known, valueOrSafeChoice } from '../../../model/known.ts'
+import { isKnownTrue, isUnknownBecause, type Known, valueForDisplay, valueOrSafeChoice } from '../../../model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../model/node.ts'
 import { isQuorumHidden, type Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
@@ -185,7 +185,10 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
   // cannot reach it.
   const unreached = unresponsive.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
-  const expired = listExpiredCertificates(survey).map((id) => getBrokerStatus(survey, id).because)
+  const expired = listExpiredCertificates(
+    survey,
+    valueForDisplay(survey.brokers, []).map(({ id }) => id),
+  ).map((id) => getBrokerStatus(survey, id).because)
 
   if (expired.length > 0)
     return [

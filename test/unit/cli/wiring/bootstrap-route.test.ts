@@ -1,11 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { createListenerChoice } from '../../../../src/adapters/nodes/listeners.ts'
 import { createBootstrapRoute } from '../../../../src/cli/wiring/bootstrap-route.ts'
+import { listNodesWithRole } from '../../../../src/model/facts.ts'
 import { known } from '../../../../src/model/known.ts'
-import { type ClusterNode, filterNodesByRole } from '../../../../src/model/node.ts'
+import type { ClusterNode } from '../../../../src/model/node.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import { makeHealthySurvey } from '../../../helpers/survey.ts'
 
-const [BROKER] = filterNodesByRole(makeHealthySurvey().members, 'broker') as [ClusterNode]
+const [BROKER] = listNodesWithRole(withFacts(makeHealthySurvey(), 'members'), 'broker') as [ClusterNode]
 
 const openRoute = (first: readonly string[], advertised: readonly string[], node = BROKER) => {
   const listeners = createListenerChoice()

@@ -4,14 +4,15 @@ import { connect, createServer } from 'node:net'
 import { expect, it } from 'vitest'
 import { withoutLoopback } from '../../../../src/adapters/kubernetes/network/dial.ts'
 import { createClusterIdCheck } from '../../../../src/cli/wiring/cluster-addresses.ts'
+import { listNodesWithRole } from '../../../../src/model/facts.ts'
 import type { Known } from '../../../../src/model/known.ts'
-import { filterNodesByRole } from '../../../../src/model/node.ts'
+import { withFacts } from '../../../helpers/facts.ts'
 import { listenDuringTest } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { asKnown, makeHealthySurvey, makeVolume, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const listBrokers = (clusterId: Known<string>) =>
-  filterNodesByRole(makeHealthySurvey().members, 'broker').map((node) => ({
+  listNodesWithRole(withFacts(makeHealthySurvey(), 'members'), 'broker').map((node) => ({
     ...node,
     volumes: [makeVolume('data', { clusterId })],
   }))

@@ -2,10 +2,10 @@
 // information.
 import { describe, expect, it } from 'vitest'
 import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
-import { valueOr } from '../../../../src/model/known.ts'
 import type { UnusedVolume } from '../../../../src/model/rebuild.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { valueOr } from '../../../helpers/facts.ts'
 import {
   asKnown,
   changeNode,

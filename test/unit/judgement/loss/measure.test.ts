@@ -9,10 +9,10 @@ import {
 import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
 import { type LeaderEpochEnd, measureRecordLoss, toEpochKey } from '../../../../src/judgement/loss/measure.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
-import { valueOr } from '../../../../src/model/known.ts'
 import { decideLoss } from '../../../../src/model/loss.ts'
 import type { PartitionRow, TopicInfo } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
+import { valueOr } from '../../../helpers/facts.ts'
 import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
 import {
   asKnown,

@@ -2,9 +2,10 @@
 import { describe, expect, it } from 'vitest'
 import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { checkClusterHealth } from '../../../../src/judgement/health.ts'
-import { known, valueOr } from '../../../../src/model/known.ts'
+import { known } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { valueOr } from '../../../helpers/facts.ts'
 import {
   type ClusterKind,
   changeVolume,

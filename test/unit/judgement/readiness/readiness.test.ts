@@ -2,9 +2,10 @@
 import { describe, expect, it } from 'vitest'
 import { formatAge, type ReadinessFacts } from '../../../../src/judgement/readiness/check.ts'
 import { checkReadiness, summarizeReadiness } from '../../../../src/judgement/readiness/readiness.ts'
-import { unknown, valueOr } from '../../../../src/model/known.ts'
+import { unknown } from '../../../../src/model/known.ts'
 import type { NodePrecautions } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
+import { valueOr } from '../../../helpers/facts.ts'
 import { findReadinessIssues, makePrecautions, makeReadyFacts } from '../../../helpers/readiness.ts'
 import {
   asKnown,

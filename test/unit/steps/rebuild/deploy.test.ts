@@ -1,13 +1,13 @@
 // Building a cluster again: the platform hears which disks are given up, and when every broker is registered.
 import { describe, expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
-import { valueOr } from '../../../../src/model/known.ts'
 import type { NodeOperator } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { DeployRequest } from '../../../../src/ports/platform.ts'
 import type { WriteWorld } from '../../../../src/ports/world.ts'
 import { applyDeployment, waitForNewBrokers, waitForNewQuorum } from '../../../../src/steps/rebuild/deploy.ts'
 import { seconds } from '../../../../src/units.ts'
+import { valueOr } from '../../../helpers/facts.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import {
   asKnown,

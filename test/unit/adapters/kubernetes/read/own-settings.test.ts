@@ -3,7 +3,7 @@ import { findNodeIdInEnv } from '../../../../../src/adapters/kubernetes/read/ins
 import { applyOwnSettings, parseOwnSettings } from '../../../../../src/adapters/kubernetes/read/own-settings.ts'
 import { listExpectedPods, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { compact } from '../../../../../src/collections.ts'
-import { valueOr } from '../../../../../src/model/known.ts'
+import { valueOr } from '../../../../helpers/facts.ts'
 import { makeChartSnapshot } from './chart-cluster.ts'
 
 const brokers = listExpectedPods(makeChartSnapshot(['kafka'], 3), parseRoleSelectors({})).slice(0, 3)

@@ -11,7 +11,8 @@ import { describeNodeOperator } from '../../../../../src/adapters/kubernetes/str
 import { parseHangProbe } from '../../../../../src/adapters/kubernetes/strimzi/hang-probe.ts'
 import { findPausingRun } from '../../../../../src/adapters/kubernetes/strimzi/pause.ts'
 import type { StrimziSnapshot } from '../../../../../src/adapters/kubernetes/strimzi/pod-sets.ts'
-import { known, unknown, valueOr } from '../../../../../src/model/known.ts'
+import { known, unknown } from '../../../../../src/model/known.ts'
+import { valueOr } from '../../../../helpers/facts.ts'
 import { makeSnapshot } from '../../../../helpers/kubernetes-objects.ts'
 
 const LABELS = { 'strimzi.io/kind': 'Kafka', 'strimzi.io/cluster': 'shop', 'strimzi.io/name': 'shop-kafka' }

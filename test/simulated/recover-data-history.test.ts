@@ -248,7 +248,9 @@ it.each([
     for (const first of [contents, await readClusterContents(silent, null, NO_ABORT, () => {})]) {
       const clients = known(await readRunningClients(silent, first, 5000, NO_ABORT), 'test')
       const now = { clients, rights: unknown('not read', 'test') } as Survey
-      expect(runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null)[0]).toEqual(refusal)
+      expect(runningClientsGuard(() => ({ topics: ['orders'], groups: [] })).check(now, null)[0] ?? null).toEqual(
+        refusal,
+      )
     }
   },
 )

@@ -4,6 +4,7 @@
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import type { RunningGroup } from '../../model/contents.ts'
+import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../findings.ts'
 import { defineGuard } from './define.ts'
@@ -70,12 +71,13 @@ export const listRunningReaders = (
 }
 
 /**
- * Lists the consumers and producers that use the topics and groups of `scope`. The list is also empty if the clients
- * could not be read. The survey (one reading of the cluster's state) must include the parts `clients` and `rights`; the
- * latter has the committed offsets.
+ * Lists the consumers and producers that use the topics and groups of `scope`. The part `rights` of the
+ * survey adds the committed offsets.
  */
-export const listRunningClients = ({ clients, rights }: Survey, scope: ClientScope): readonly RunningClient[] => {
-  if (!clients.known) return []
+export const listRunningClients = (
+  { clients, rights }: SurveyWith<'clients'>,
+  scope: ClientScope,
+): readonly RunningClient[] => {
   const topics = new Set(scope.topics)
   const writers = clients.value.written
     .filter(({ topic }) => topics.has(topic))
@@ -101,8 +103,8 @@ const adviseStop = (running: readonly RunningClient[]): string => {
 }
 
 /** Names the topics of the scope in which kdr cannot see producers. Returns null if there are none. */
-export const describeUnwatchedTopics = ({ clients }: Survey, { topics }: ClientScope): string | null => {
-  const unwatched = new Set(clients.known ? clients.value.unwatched : [])
+export const describeUnwatchedTopics = ({ clients }: SurveyWith<'clients'>, { topics }: ClientScope): string | null => {
+  const unwatched = new Set(clients.value.unwatched)
   const names = topics.filter((topic) => unwatched.has(topic))
   if (names.length === 0) return null
   return `kdr cannot see whether a producer writes to ${joinTruncated(names)}: the offsets could not be read`
@@ -130,7 +132,7 @@ export const runningClientsGuard = <T>(getScope: (now: Survey, target: T) => Cli
     check: (now, target) => {
       const scope = getScope(now, target)
       if (scope.topics.length === 0 && scope.groups.length === 0) return null
-      if (!now.clients.known) return refuseUnseenClients(`kdr cannot see which clients run: ${now.clients.why}`)
+      if (!hasFacts(now, 'clients')) return refuseUnseenClients(explainUnread(now, 'clients').unknown)
       const running = listRunningClients(now, scope)
       const unwatched = describeUnwatchedTopics(now, scope)
       const protects = unique(running.flatMap(({ topics }) => topics))

@@ -43,7 +43,7 @@ export const registryDependencyGuard = <T>(): Guard<T> =>
 export const uniqueUrlsGuard = <T>(): Guard<T> =>
   defineGuard({
     name: 'URLS',
-    needs: [],
+    needs: ['registry'],
     check: (now) => {
       const identities = getRegistryView(now)?.identities
       if (identities?.known !== true)
@@ -89,7 +89,7 @@ const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): Guar
 export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> =>
   defineGuard({
     name: 'READS',
-    needs: [],
+    needs: ['registry'],
     check: checkReads,
   })
 
@@ -102,7 +102,7 @@ export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
 ): Guard<T> =>
   defineGuard({
     name: 'MEMORY',
-    needs: [],
+    needs: ['registry'],
     check: (now, { member: node }) => {
       const view = getRegistryView(now)
       const target = view?.instances.find((instance) => instance.member === node)
@@ -138,7 +138,7 @@ export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
 export const noUnexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> =>
   defineGuard({
     name: 'EMPTY',
-    needs: [],
+    needs: ['registry'],
     check: (now) => {
       const stored = getRegistryView(now)?.stored
       if (stored?.known !== true)

@@ -20,7 +20,7 @@ import {
   runningClientsGuard,
 } from '../../judgement/guards/clients.ts'
 import { type GroupContents, hasLoadModeConfigs, type RunningGroup } from '../../model/contents.ts'
-import { explainUnread } from '../../model/facts.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -82,7 +82,7 @@ const listCommittedOffsets = (groups: ReadonlyMap<string, GroupContents>, topics
 
 const describeClients = (now: Survey, scope: ClientScope): Pick<ClientBaseline, 'summary' | 'isClear'> => {
   if (scope.topics.length === 0) return { summary: 'no topic is deleted or loaded: clients may run', isClear: true }
-  if (!now.clients.known) return { summary: `kdr cannot see which clients run: ${now.clients.why}`, isClear: false }
+  if (!hasFacts(now, 'clients')) return { summary: explainUnread(now, 'clients').unknown, isClear: false }
   const running = listRunningClients(now, scope)
   if (running.length > 0) return { summary: `stop these clients: ${describeRunningClients(running)}`, isClear: false }
 

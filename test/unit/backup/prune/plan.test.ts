@@ -135,6 +135,28 @@ describe('--forget-chain', () => {
   })
 })
 
+it.each(['merged', 'original'])('keeps a merged archive that a run knows by the name %s', (backup) => {
+  const merged = { stands_for: { name: 'original', sha256: '' }, first_sequence: 0, at: ago(59), replaces: [] }
+  const backups = [...chain('merged', 60, 1, ['orders'], { merged }), ...chain('new', 1, 1)]
+  expect(going(backups, { keepFull: 1 })).toEqual(['merged'])
+  expect(going(backups, { keepFull: 1, inUse: [{ run: 'r1', backup }] })).toEqual([])
+})
+
+it('lets only intact backups of its rebuild expire the backups of a cluster', () => {
+  const own = [...chain('a', 60, 1), ...chain('b', 55, 1)]
+  const rebuilt = (id: string, former: string) =>
+    chain(`of-${id}`, 1, 1, ['orders'], {
+      cluster_id: id,
+      chain: { id: `${id}.1.0.0.${former}`, sequence: 0, parent: null },
+    })
+  expect(going([...own, ...rebuilt('d', 'c')], { keepDays: 10 })).toEqual(['a'])
+  expect(going([...own, ...broken(rebuilt('d', 'c'), 0), ...rebuilt('e', 'other')], { keepDays: 10 })).toEqual([])
+})
+
+it('accepts a --forget-topic pattern without a match if it is meant for later', () => {
+  expect(going(four, { keepDays: 30, forget: ['later'], forgetsAhead: true })).toEqual(['a'])
+})
+
 describe('an old unfinished archive', () => {
   const decide = (archive: UnlistedArchive, sharded: readonly object[] = []) =>
     planPrune(store(four, { loose: [archive], sharded: sharded as StoreInventory['sharded'] }), { keepFull: 1 }, NOW)

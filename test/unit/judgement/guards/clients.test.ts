@@ -32,7 +32,7 @@ const guarding = (topics: string[], groups: string[]) =>
 
 describe('running-clients for a topic', () => {
   itJudges(guarding(['orders'], []), [
-    ['unread clients', unread, 'CLIENTS waits change(): kdr cannot see which clients'],
+    ['unread clients', unread, 'CLIENTS waits change(): kdr could not read the running clients'],
     ['consumers of other topics', withGroup({ topics: ['bills'], patterns: ['ord'] })],
     [
       'producers of other topics',

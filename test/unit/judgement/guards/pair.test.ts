@@ -1,10 +1,11 @@
 // Each rule that guards a failover or a failback. The primary is east (alias a), and the standby is west (alias b).
-import { describe } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import type { Guard } from '../../../../src/engine/step.ts'
 import {
   canDrainGuard,
   drainedGuard,
   idleGroupGuard,
+  listUncopiedPartitions,
   mirrorStoppedGuard,
   noLoopGuard,
   oneWriterGuard,
@@ -311,6 +312,12 @@ describe('drained before the switch', () => {
     ['a lost source in an unplanned move', { source: LOST, isPlanned: false }],
     ['a lost source after the switch', { source: LOST, record: SWITCHED }],
   ])
+})
+
+it('counts a partition as copied only once a task of the mirror has it', () => {
+  const listUncopied = (assigned: MirrorSettings['assigned']) =>
+    listUncopiedPartitions(surveyMove({ incoming: { settings: { assigned } } }))
+  expect([null, new Map([['orders', 1]]), new Map()].map(listUncopied)).toEqual([[], [], ['orders-0']])
 })
 
 describe('idle-group', () => {

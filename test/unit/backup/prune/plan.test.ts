@@ -136,7 +136,14 @@ describe('--forget-chain', () => {
 })
 
 it.each(['merged', 'original'])('keeps a merged archive that a run knows by the name %s', (backup) => {
-  const merged = { stands_for: { name: 'original', sha256: '' }, first_sequence: 0, at: ago(59), replaces: [] }
+  const merged = {
+    stands_for: { name: 'original', sha256: '' },
+    first_sequence: 0,
+    at: ago(59),
+    replaces: [],
+    dropped_records: 0,
+    earlier_gaps: false,
+  }
   const backups = [...chain('merged', 60, 1, ['orders'], { merged }), ...chain('new', 1, 1)]
   expect(going(backups, { keepFull: 1 })).toEqual(['merged'])
   expect(going(backups, { keepFull: 1, inUse: [{ run: 'r1', backup }] })).toEqual([])
@@ -150,7 +157,11 @@ it('lets only intact backups of its rebuild expire the backups of a cluster', ()
       chain: { id: `${id}.1.0.0.${former}`, sequence: 0, parent: null },
     })
   expect(going([...own, ...rebuilt('d', 'c')], { keepDays: 10 })).toEqual(['a'])
-  expect(going([...own, ...broken(rebuilt('d', 'c'), 0), ...rebuilt('e', 'other')], { keepDays: 10 })).toEqual([])
+  const damaged = rebuilt('d', 'c').flatMap((full) => [
+    full,
+    { ...full, backupManifest: makeIncrementalManifestFile('next', ago(0), full.backupManifest, { cluster_id: 'd' }) },
+  ])
+  expect(going([...own, ...broken(damaged, 1), ...rebuilt('e', 'other')], { keepDays: 10 })).toEqual([])
 })
 
 it('accepts a --forget-topic pattern without a match if it is meant for later', () => {

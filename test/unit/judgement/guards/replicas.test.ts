@@ -151,7 +151,7 @@ describe('a broker that may lead', () => {
     ],
     [
       'with a cut log, even if another log is shorter still',
-      [offlineWith(1, 2), [CUT, REMOVED, null]],
+      [withOrders(dead, [{ leader: -1, replicas: [2, 1, 3], isr: [1, 2] }]), [CUT, REMOVED, null]],
       `${LOSS}*the disk of broker 3 may have records`,
     ],
     ['with a cut log if no disk has more', [offline, [CUT, BEHIND, BEHIND]]],

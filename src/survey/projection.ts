@@ -27,7 +27,6 @@ export const PROJECTED_SOURCE = 'projected'
 
 export const asProjected = <T>(value: T): Known<T> => known(value, PROJECTED_SOURCE)
 
-/** The fields of a survey that are always there and are `Known`, which is a value or the reason why it is missing. */
 type PartValue<Part extends Fact> = Extract<Survey[Part], { readonly known: true }>['value']
 
 /** Returns the survey with one part changed. An unknown part stays unknown. */

@@ -76,7 +76,7 @@ describe.skipIf(busybox === undefined)('a Docker engine whose containers and vol
       '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}',
       `${PROJECT}-bash-1`,
     )
-    onTestFinished(blockAddresses(ip, `${GREETING_PORT}`))
+    onTestFinished(blockAddresses(`${ip}/24`, `${GREETING_PORT}`))
     const platform = openDocker({
       cluster: 'x',
       project: PROJECT,
@@ -85,6 +85,7 @@ describe.skipIf(busybox === undefined)('a Docker engine whose containers and vol
       files: [],
       env: process.env,
     })
+    await expect(text(platform.dial('bare', GREETING_PORT))).rejects.toThrow('publish port')
     expect(await text(platform.dial('bash', GREETING_PORT)).finally(platform.close)).toBe('hello\n')
   })
 

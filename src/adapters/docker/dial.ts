@@ -4,7 +4,8 @@
 // start, so it is looked up again for new connections. If this machine reaches neither, the connection goes through the
 // engine (relay.ts).
 
-import { BlockList, isIP } from 'node:net'
+import { once } from 'node:events'
+import { BlockList, connect, isIP } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import type { Duplex } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -18,6 +19,7 @@ import {
   listNodeAddresses,
   WILDCARD_HOSTS,
 } from '../nodes/environment.ts'
+import { systemClock } from '../system/clock.ts'
 import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 import { type DockerContainer, hasProcess, listDnsNames } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
@@ -255,6 +257,17 @@ const createRouteProbe = () => {
   }
 }
 
+/** Tells whether a connection is neither accepted nor refused. */
+const isBlocked = (route: SocketAddress): Promise<boolean> => {
+  const socket = connect({ ...route, signal: systemClock.deadline(seconds(1)) })
+  return once(socket, 'connect')
+    .then(
+      () => false,
+      (error) => !hasCode(error, 'ECONNREFUSED'),
+    )
+    .finally(() => socket.destroy())
+}
+
 /** Adds the address to the error of a relay and, if no relay can work, the port to publish. */
 const explainRelayFailure = ({ host, port }: SocketAddress, target: RelayTarget, error: unknown): Error => {
   const why = hasCode(error, 'EHOSTUNREACH')
@@ -305,7 +318,10 @@ export const createDockerDialer = (
     // A firewall may block the route, for example by letting only ssh through to a remote engine.
     if (await worksDirectly(route, isContainerIp ? 'containers' : `${route.host}:${route.port}`)) return route
     // The test also fails while a server is starting, so the direct route remains the last resort.
-    return viaEngine().catch((error) => (hasCode(error, 'ECONNREFUSED') ? Promise.reject(error) : route))
+    return viaEngine().catch(async (error: unknown) => {
+      if (hasCode(error, 'ECONNREFUSED') || (hasCode(error, 'EHOSTUNREACH') && (await isBlocked(route)))) throw error
+      return route
+    })
   }
 
   return (host, port, intake) => createDeferredSocket((signal) => find({ host, port }, signal), intake)

@@ -28,6 +28,7 @@ import { minutes, seconds } from '../../units.ts'
 import { isAutoRestarting, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
+import { checkQuorumRoute } from '../quorum/no-route.ts'
 import { surveyAfterSilence } from './relapse.ts'
 
 export interface FailedBroker {
@@ -178,6 +179,9 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
       blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
       hint: 'finish or roll back the migration first',
     }
+  // With KRaft, a broker may still relay the quorum's answer.
+  const noRoute = view.kind === 'zookeeper' ? checkQuorumRoute(now) : null
+  if (noRoute !== null) return { unknown: noRoute.detail, isFinal: true }
   if (!isKnownFalse(view.quorum)) return null
 
   const [refusal] = hasQuorumGuard().check(now, undefined)

@@ -270,7 +270,7 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
             'with KRaft the starting broker itself waits for the old one to expire',
         }
       const { state: progress, fatalReason } = checkRegistrationGone(now, failedBroker.value().broker)
-      if (progress === 'unknown' && fatalReason !== undefined) return { unknown: fatalReason }
+      if (progress === 'unknown' && fatalReason !== undefined) return { unknown: fatalReason, isFinal: true }
       return { target: { broker: failedBroker.value().broker, session: computeSessionExpiryWait(now) } }
     },
     isRoutine: () => true,

@@ -69,6 +69,7 @@ import {
   mountMetadataCopies,
   type PreparedRebuild,
 } from './metadata-copies.ts'
+import { checkQuorumRoute } from './no-route.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 
 interface NodesTarget {
@@ -402,7 +403,7 @@ const checkControllersBack = (now: Survey, { members }: NodesTarget): StepProgre
   }
   return isKnownTrue(getKraftView(now)?.quorum ?? asProjected(false))
     ? { state: 'done', detail: 'the controllers have elected a leader' }
-    : { state: 'under-way', detail: 'no majority has a leader yet' }
+    : (checkQuorumRoute(now) ?? { state: 'under-way', detail: 'no majority has a leader yet' })
 }
 
 const findUnseenController = (now: SurveyWith<'members'>) =>

@@ -62,6 +62,7 @@ import {
 import { createRejoinWait, retryWhileUnknown } from '../polling.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
+import { checkQuorumRoute } from './no-route.ts'
 import { findVoters } from './votes.ts'
 
 export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }
@@ -189,10 +190,12 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
     quorumNode?.serves === false &&
     quorumNode.disk === 'intact' &&
     adviseOnAddressSwap(now, observed.node)
-  return {
-    state: 'under-way',
-    detail: compact([`${name} is ${observed.state} and does not serve yet`, advice]).join('. '),
-  }
+  return (
+    checkQuorumRoute(now) ?? {
+      state: 'under-way',
+      detail: compact([`${name} is ${observed.state} and does not serve yet`, advice]).join('. '),
+    }
+  )
 }
 
 /** Whether the disk is not formatted for any cluster. A controller exits on such a disk (KafkaRaftServer). */
@@ -576,7 +579,8 @@ export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =
             serves !== true && !later.has(name) && !startsLaterAsBroker(now, { disks, member: name }),
         )
         .map(({ name }) => name)
-      if (quorum.value.hasQuorum !== true) return { state: 'under-way', detail: 'no majority has a leader yet' }
+      if (quorum.value.hasQuorum !== true)
+        return checkQuorumRoute(now) ?? { state: 'under-way', detail: 'no majority has a leader yet' }
 
       return notServing.length > 0 || !quorum.value.synced
         ? {

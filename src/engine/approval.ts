@@ -17,6 +17,7 @@ import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses } from './accepted-loss.ts'
+import { explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
 import type { AskedGate, GateRequirements } from './events.ts'
 import { waitForLockRenewal } from './expired-lock.ts'
@@ -445,12 +446,8 @@ const checkTargetIdentity = ({ past }: RunContext, { target }: Survey): StepFail
   if (target.identity === past.identity) return null
   if (target.identity === '')
     return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
-  const hint = 'switch back to the old target, or start a new run for the new one'
-  throw new StepFailure(
-    'refused',
-    `this run belongs to ${past.identity}, but the target is now ${target.identity}`,
-    hint,
-  )
+  const { why, hint } = explainChangedTarget(past, target)
+  throw new StepFailure('refused', why, hint)
 }
 
 /** Journals every refusal, and throws for one that is not forced. Returns the forced refusals. */

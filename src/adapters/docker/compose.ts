@@ -14,6 +14,7 @@ import { findProgram, type ProgramEnv, runProgram, runProgramOrThrow } from '../
 import { listProfileArgs, type ProfileServices, readAllProfiles } from './compose-profiles.ts'
 import type { DockerContainer } from './containers.ts'
 import type { DockerEndpoint } from './endpoint.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 
 /** An entry of `depends_on`. */
 export interface ComposeDependency {
@@ -357,7 +358,7 @@ export const openCompose = (
   ): Promise<void> => {
     const [call, what] = [await resolveCall(containers), services.join(', ')]
     if (typeof call === 'string') {
-      const hint = `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
+      const hint = `where the files are: ${formatDockerPrefix(endpoint)} compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
       throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
         code: 'compose-missing',
         hint,

@@ -14,6 +14,7 @@ import { detectNodeRoles, type NodeEnvironment, parseNodeEnvironment } from '../
 import type { NodeIdentity } from '../nodes/identify.ts'
 import { readProcStatFields } from '../system/actor.ts'
 import { compareNodeNames } from '../system/platforms.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { type DockerEngine, demuxFrames, onEngineStatus, readStreamUpTo } from './engine.ts'
 
 export const COMPOSE_PROJECT_LABEL = 'com.docker.compose.project'
@@ -237,7 +238,7 @@ export const execInContainerRaw = async (
   } catch (cause) {
     signal.throwIfAborted()
     const message = `cannot tell whether ${argv[0] ?? 'the command'} ended in ${container.name}: ${errorMessage(cause)}`
-    const hint = `see whether it still runs: docker top ${shellQuote(container.name)}`
+    const hint = `see whether it still runs: ${formatDockerPrefix(engine.endpoint)} top ${shellQuote(container.name)}`
     throw new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
   }
 }

@@ -19,6 +19,7 @@ import {
   isContainerUp,
   listProjectContainers,
 } from './containers.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
 import { readContainerLog } from './logs.ts'
 
@@ -53,7 +54,7 @@ const waitForExit = async (engine: DockerEngine, container: DockerContainer, sig
     return current === null || getContainerUid(current) !== uid
   }
   if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
-  const hint = `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`
+  const hint = `its process hangs in the kernel, most likely on its disk: ${formatDockerPrefix(engine.endpoint)} inspect ${shellQuote(container.name)}`
   throw new KdrError(
     `${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`,
     { code: 'not-stopped', hint },
@@ -103,7 +104,8 @@ export const startContainer = async (
   await start.catch(onEngineStatus(ALREADY_DONE_STATUS)).catch((cause: unknown) => {
     signal.throwIfAborted()
     if (getEngineStatus(cause) === null) throw cause
-    const hint = `docker logs ${shellQuote(container.name)}; docker inspect ${shellQuote(container.name)}`
+    const docker = formatDockerPrefix(engine.endpoint)
+    const hint = `${docker} logs ${shellQuote(container.name)}; ${docker} inspect ${shellQuote(container.name)}`
     throw new KdrError(errorMessage(cause), { code: 'start-failed', hint, cause })
   })
 }

@@ -30,6 +30,14 @@ const DEFAULT_SOCKET = '/var/run/docker.sock'
 const PLAIN_PORT = 2375
 const TLS_PORT = 2376
 
+const CONFIGURED_HOST = 'the Docker host'
+
+/** Returns `docker` with the flag that selects this engine, as the beginning of a printed command. */
+export const formatDockerPrefix = ({ context, host, by }: DockerEndpoint): string => {
+  if (context !== null) return `docker --context ${shellQuote(context)}`
+  return by === CONFIGURED_HOST ? `docker --host ${shellQuote(host)}` : 'docker'
+}
+
 export const invalidEndpointError = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'docker-endpoint-invalid', exit: 'usage', hint, cause })
 
@@ -129,7 +137,7 @@ export const resolveDockerEndpoint = (
   given: { readonly host: string | null; readonly context: string | null },
   env: ProgramEnv,
 ): DockerEndpoint => {
-  if (given.host !== null) return parseEndpoint(given.host, getCertFolder(env), 'the Docker host')
+  if (given.host !== null) return parseEndpoint(given.host, getCertFolder(env), CONFIGURED_HOST)
 
   // The context `default` is not stored. It stands for DOCKER_HOST or the default socket.
   const readContext = (name: string, by: string): DockerEndpoint | null =>

@@ -8,6 +8,7 @@ import { isInsideFolder } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
 import { type ComposeService, listVisibleServices } from './compose.ts'
 import { COMPOSE_PROJECT_LABEL } from './containers.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { isMarkerVolume } from './rebuild-markers.ts'
 import { findVolumeData } from './volume-contents.ts'
 import { type ComposeSnapshot, listServiceVolumes, openVolumeReader } from './volumes.ts'
@@ -34,16 +35,17 @@ const findServiceByNodeId = (
  * Compose files are not on this machine, it advises creating the containers where the files are.
  */
 const formatReattachCommand = (
+  docker: string,
   snapshot: ComposeSnapshot,
   project: string,
   volume: string,
   id: number | null,
 ): string => {
-  if (!snapshot.services.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
+  if (!snapshot.services.known) return `${docker} compose -p ${shellQuote(project)} up --no-start, where its files are`
   const target = findServiceByNodeId(snapshot, id)
   const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
   return (
-    `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ` +
+    `${docker} run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ` +
     `${shellQuote(image)} -a /from/. /to/`
   )
 }
@@ -79,7 +81,12 @@ export const findLooseDockerVolumes = async (
     if (reader === null) {
       const why = 'no container uses it, and kdr can read it only through a container'
       return [
-        { name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) },
+        {
+          name,
+          what: why,
+          state: unknown(why, by),
+          giveBack: formatReattachCommand(formatDockerPrefix(engine.endpoint), snapshot, project, name, null),
+        },
       ]
     }
     const data = (await findVolumeData(reader)).find(({ isUsed }) => isUsed)
@@ -90,7 +97,13 @@ export const findLooseDockerVolumes = async (
             name,
             what: `it holds the data of ${data.kind === 'kafka' ? `Kafka node ${data.id ?? 'unknown'}` : 'a ZooKeeper server'}`,
             state: known('intact', by),
-            giveBack: formatReattachCommand(snapshot, project, name, data.kind === 'kafka' ? data.id : null),
+            giveBack: formatReattachCommand(
+              formatDockerPrefix(engine.endpoint),
+              snapshot,
+              project,
+              name,
+              data.kind === 'kafka' ? data.id : null,
+            ),
           },
         ]
   })

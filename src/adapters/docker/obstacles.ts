@@ -43,6 +43,6 @@ export const findComposeObstacles = async (
   signal: AbortSignal,
 ): Promise<readonly RebuildObstacle[]> => {
   const { services, containers } = await readComposeDeployment(context, files, signal)
-  requireCreatable(listExternals(services))
+  requireCreatable(context.engine, listExternals(services))
   return compact(services.flatMap((each) => [findMissingDockerfile(each), ...findMissingMounts(each, containers)]))
 }

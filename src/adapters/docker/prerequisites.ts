@@ -7,6 +7,7 @@ import { keepsClusterData } from '../system/platforms.ts'
 import type { ComposeClient, ComposeDependency, ComposeExternal, ComposeService } from './compose.ts'
 import { type DockerContainer, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, waitForDependency } from './control.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { type DockerEngine, onEngineStatus } from './engine.ts'
 
 interface ServiceDependency extends ComposeDependency {
@@ -72,12 +73,15 @@ export const findMissingExternals = async (
  * Throws the usage error `no-deployment` if an external network has fixed addresses, because kdr does not know its
  * subnet.
  */
-export const requireCreatable = (externals: readonly ComposeExternal[]): void => {
+export const requireCreatable = (
+  engine: Pick<DockerEngine, 'endpoint'>,
+  externals: readonly ComposeExternal[],
+): void => {
   const network = externals.find(({ needsSubnet }) => needsSubnet)
   if (network === undefined) return
   throw usageError(
     `kdr cannot create the external network ${network.name}: the files have fixed addresses on it, but not its subnet`,
-    `declare the network in the files, or create it as it was: docker network create --subnet SUBNET ${network.name}`,
+    `declare the network in the files, or create it as it was: ${formatDockerPrefix(engine.endpoint)} network create --subnet SUBNET ${network.name}`,
     'no-deployment',
   )
 }
@@ -90,7 +94,7 @@ export const createMissingExternals = async (
 ): Promise<void> => {
   const { docker, call } = engine
   const missing = await findMissingExternals(engine, services, signal)
-  requireCreatable(missing)
+  requireCreatable(engine, missing)
   for (const { kind, name: Name } of missing)
     await call<unknown>(`create ${kind} ${Name}`, signal, (abortSignal) =>
       kind === 'volume'

@@ -31,6 +31,7 @@ import { createDependencyStarter, type DockerRebuild } from './applications.ts'
 import { type ComposeClient, type ComposeService, mustComplete, resolveComposeFiles } from './compose.ts'
 import { type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import type { DockerEngine } from './engine.ts'
 import { listDockerNodes } from './nodes.ts'
 import { planOtherServices } from './other-services.ts'
@@ -130,7 +131,7 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
  * Throws the refusal `still-running` if a node still runs although its disk is lost. Such a node would write the old
  * cluster's state to the new disk.
  */
-const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
+const refuseSurvivors = (engine: DockerEngine, nodes: readonly DockerRebuildNode[]): void => {
   const survivor = nodes.find(
     ({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty),
   )
@@ -138,7 +139,7 @@ const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
   const { name } = survivor.view
   throw refusedChangeError(
     `${name} still runs, though its disk is lost`,
-    `Stop it first: docker stop ${shellQuote(name)}`,
+    `Stop it first: ${formatDockerPrefix(engine.endpoint)} stop ${shellQuote(name)}`,
     'still-running',
   )
 }
@@ -219,7 +220,7 @@ const planPrerequisites = async (
   const { nodes, containers } = deployment
   const { dependencies, definitions } = listNodePrerequisites(deployment, nodes)
   const missing = await findMissingExternals(engine, definitions, signal)
-  requireCreatable(missing)
+  requireCreatable(engine, missing)
   const down = unique(dependencies.map(({ service }) => service)).filter((each) => !isServiceUp(each, containers))
   return [
     ...missing.map((each): DeploymentChange => ({ what: describeExternal(each), change: 'create', diff: [] })),
@@ -412,7 +413,7 @@ export const deployComposeCluster = async (
   const begun = plan.begun === true
   if (!begun) {
     refuseOldData(nodes, lost)
-    refuseSurvivors(nodes)
+    refuseSurvivors(context.engine, nodes)
   }
 
   await createMissingExternals(context.engine, listNodePrerequisites(deployment, nodes).definitions, signal)

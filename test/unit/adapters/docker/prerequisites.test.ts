@@ -1,6 +1,7 @@
 // What a service needs before it starts, from the output of `docker compose config`.
 import { expect, it } from 'vitest'
 import { parseComposeConfig } from '../../../../src/adapters/docker/compose.ts'
+import { resolveDockerEndpoint } from '../../../../src/adapters/docker/endpoint.ts'
 import { listDependencies, listExternals, requireCreatable } from '../../../../src/adapters/docker/prerequisites.ts'
 
 const parse = (services: object, resources = {}) =>
@@ -38,6 +39,7 @@ it('refuses to create an external Docker network whose subnet it would have to g
     { billing: { networks: { lan: null } }, kafka: { networks: { lan: { ipv4_address: '10.1.0.5' } } } },
     { networks: { lan: { name: 'office', external: true } } },
   )
-  expect(() => requireCreatable(listExternals(all.slice(0, 1)))).not.toThrow()
-  expect(() => requireCreatable(listExternals(all))).toThrow('cannot create the external network office')
+  const engine = { endpoint: resolveDockerEndpoint({ host: 'unix:///none', context: null }, {}) }
+  expect(() => requireCreatable(engine, listExternals(all.slice(0, 1)))).not.toThrow()
+  expect(() => requireCreatable(engine, listExternals(all))).toThrow('cannot create the external network office')
 })

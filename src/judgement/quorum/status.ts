@@ -40,7 +40,6 @@ import {
   getWorkloadName,
   listScaledAwayVoters,
 } from './identity.ts'
-import { sortByPodOrder } from './pod-order.ts'
 
 /** Whether a disk has the metadata. `unknown` means that it could not be read, not that it is empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -450,7 +449,7 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
     }
 
   const notServing = quorum.members.filter(({ serves }) => serves !== true)
-  const broken = sortByPodOrder(now, quorum, sortForStart(now, notServing))
+  const broken = sortForStart(now, notServing)
   if (!quorum.hasQuorum) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
 
   // With ZooKeeper, the controller may still be registered but no longer act, although every server works.

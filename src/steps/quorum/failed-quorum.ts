@@ -95,7 +95,11 @@ export const resolveFailedQuorum = (
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
 
-  const { kind, case: failureCase, because, broken, foreign } = judged.target
+  const status = getQuorumStatus(now)
+  if (!status.known) return { unknown: `the quorum could not be read: ${status.why}` }
+
+  const { kind, case: failureCase, because, foreign } = judged.target
+  const broken = sortByPodOrder(now, status.value, judged.target.broken)
   return {
     target: {
       kind,

@@ -47,9 +47,9 @@ const walkPart = async (
     case 'forEach': {
       const handled = new Set<string>()
       for (;;) {
-        const next = (await interpreter.items(part, keySuffix)).find((item) => !handled.has(item.key))
+        const next = (await interpreter.items(part, keySuffix)).find((item) => !handled.has(item.id ?? item.key))
         if (next === undefined) return
-        handled.add(next.key)
+        handled.add(next.id ?? next.key)
         await walkRunbook(next.parts, interpreter, `${keySuffix}[${next.key}]`, watch)
       }
     }

@@ -42,6 +42,11 @@ export interface NodeRef {
   readonly uid: string | null
 }
 
+export interface NodeStart extends NodeRef {
+  /** Do not wait until the node's pod has its volumes and runs, so that the next node can start meanwhile. */
+  readonly skipWait?: true
+}
+
 interface PlatformEvent {
   readonly at: Instant
   readonly member: string | null
@@ -352,7 +357,7 @@ export interface PlatformWriter {
     signal: AbortSignal,
   ): Promise<void>
   /** Starts a stopped node. Resolves when the platform has started it, which is before it serves. */
-  start(node: NodeRef, signal: AbortSignal): Promise<void>
+  start(node: NodeStart, signal: AbortSignal): Promise<void>
   /**
    * Reconnects a node to the networks of the other nodes. Throws `not-on-this-platform` if nodes cannot lose their
    * network.

@@ -89,6 +89,8 @@ export interface RecoveryOptions {
   readonly ifStalled?: boolean
   /** Brokers that will not come back: kdr moves their replicas to others. */
   readonly gone: readonly number[]
+  /** The most brokers that start together. There is no limit by default. */
+  readonly maxStarts?: number
   /** A manifest from `kdr schemas export`, to restore lost schemas; null: none. */
   readonly schemas: SchemaManifestFile | null
   /** A copy of a ZooKeeper node's data, for an ensemble that has lost all its data; null: none. */
@@ -136,6 +138,7 @@ export type ScenarioFlag =
   | 'ifNeeded'
   | 'ifStalled'
   | 'gone'
+  | 'maxStarts'
   | 'schemas'
   | 'snapshot'
   | 'backup'

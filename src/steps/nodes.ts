@@ -198,6 +198,8 @@ export interface StartTarget {
 export const buildStartStep = <T extends StartTarget & { readonly operated?: OperatedStart | null }>(
   spec: NodeStepSpec<T, never> & {
     readonly listStartedBefore?: () => readonly string[]
+    /** See `NodeStart`. */
+    readonly skipWait?: boolean
     readonly onStart: (target: T) => void
     readonly acceptLoss: (missing: StartTarget['missing']) => void
   },
@@ -229,7 +231,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
       spec.onStart(target)
       spec.acceptLoss(target.missing)
       if (operated?.lostClaims.length) await world.change.platform.replaceVolumes?.(name, operated.lostClaims, signal)
-      await world.change.platform.start({ name, uid: null }, signal)
+      await world.change.platform.start({ name, uid: null, ...(spec.skipWait && { skipWait: true }) }, signal)
     },
     expect: (now, target) => {
       const started = spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target)

@@ -8,7 +8,7 @@ import { KdrError, onCode } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { extendOrdinalRange, type NodeRole } from '../../model/node.ts'
-import { GRACEFUL_STOP_MS, type NodeRef } from '../../ports/platform.ts'
+import { GRACEFUL_STOP_MS, type NodeRef, type NodeStart } from '../../ports/platform.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { KubeClient } from './client.ts'
 import { formatClientKubectl } from './kubectl-commands.ts'
@@ -346,7 +346,7 @@ const replaceOldRevision = async (
 export const startNodePod = async (
   client: KubeClient,
   readEntry: () => Promise<ExpectedPod>,
-  ref: NodeRef,
+  ref: NodeStart,
   signal: AbortSignal,
   manifests?: readonly string[],
 ): Promise<void> => {
@@ -359,7 +359,7 @@ export const startNodePod = async (
 
     if (pod !== null) {
       await replaceEndedPod(client, pod, roles, signal)
-      return waitForPodStart(client, ref.name, pod, signal)
+      return ref.skipWait ? undefined : waitForPodStart(client, ref.name, pod, signal)
     }
 
     // The pod does not exist. If its workload is scaled down, kdr scales it up, and tries again if that has changed
@@ -373,7 +373,7 @@ export const startNodePod = async (
       absent?.reason !== 'ScaledDown' ||
       (await scaleToInclude(client, statefulSet, ref, atLeast, signal))
     )
-      return waitForPodStart(client, ref.name, null, signal)
+      return ref.skipWait ? undefined : waitForPodStart(client, ref.name, null, signal)
   }
 
   throw new KdrError(`the workload of ${ref.name} changes so often that kdr cannot scale it`, {

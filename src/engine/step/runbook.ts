@@ -41,9 +41,13 @@ export interface ForEachPart extends SurveyReader {
   readonly kind: 'forEach'
   readonly id: string
   readonly title: string
-  readonly items: (
-    now: Survey,
-  ) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
+  readonly items: (now: Survey) => readonly {
+    readonly key: string
+    /** Tells apart two items with the same key, which must have different steps. */
+    readonly id?: string
+    readonly title: string
+    readonly parts: readonly RunbookPart[]
+  }[]
   /**
    * Returns every part that an item can have, for a made-up item. These parts never run. kdr reads their ids, so that a
    * team can place its own steps at them.

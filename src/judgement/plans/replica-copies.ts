@@ -78,7 +78,7 @@ const listPossibleCopies = (now: Survey, compared: ReplicaComparison, isStopped:
  * Whether the platform starts this broker as a side effect of starting the others. A StatefulSet also creates the pods
  * between two others, and a Kubernetes operator creates all pods when its pause ends.
  */
-const isStartedAlong = (now: Survey, broker: number, started: readonly number[]): boolean => {
+export const isStartedAlong = (now: Survey, broker: number, started: readonly number[]): boolean => {
   const getStatefulSet = (node: ClusterNode | undefined) => {
     // The guard of the start checks every pod that starts along, so a copy that is not planned loses nothing.
     const workload = node === undefined ? null : valueOrSafeChoice(node.workload, null)

@@ -89,7 +89,7 @@ interface StartOrderState {
   readonly uneven: readonly ReplicaComparison[]
 }
 
-const isUncleanOff = ({ partitions }: Survey, { topic }: PartitionRow): boolean => {
+export const isUncleanOff = ({ partitions }: Survey, { topic }: PartitionRow): boolean => {
   const unclean = partitions.known ? partitions.value.topic(topic)?.uncleanElection : undefined
   return unclean !== undefined && isKnownFalse(unclean)
 }

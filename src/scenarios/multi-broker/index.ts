@@ -107,6 +107,7 @@ export const multiBrokerScenario: Scenario = {
   objectives: { rto: minutes(60), rpoRecords: 0 },
   flags: {
     gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
+    maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
   // These are the examples in the help. Each follows `kdr recover multi-broker`.

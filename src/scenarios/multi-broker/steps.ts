@@ -24,7 +24,7 @@ export const MULTI_BROKER_STEPS = [
     t.checkOperator,
     t.makeRoom,
   ]),
-  step('start-brokers', 'Start the brokers one by one', REVIVE, (t) => [
+  step('start-brokers', 'Start the brokers in a safe order', REVIVE, (t) => [
     t.planSafeStarts,
     t.startSafeBrokers,
     t.waitForIsr,

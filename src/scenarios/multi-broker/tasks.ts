@@ -9,6 +9,7 @@
 
 import { choose, type RunbookPart } from '../../engine/step.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
+import { watchArrivals } from '../../steps/brokers/arrivals.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
 import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -144,7 +145,10 @@ const moveReplicasOfGoneBrokers = (
   })
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
-const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOptions, sources: ScenarioSources) => {
+const declareDecisions = (
+  { thresholds, gone, maxStarts, ifNeeded = false }: RecoveryOptions,
+  sources: ScenarioSources,
+) => {
   const outage = identifyOutage({ gone, ifNeeded })
   const snapshot = takeOutageSnapshot(outage)
   // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
@@ -155,10 +159,11 @@ const declareDecisions = ({ thresholds, gone, ifNeeded = false }: RecoveryOption
 
   // A broker whose full disk cannot get room yet is left to the second round.
   const startable = filterDeadBrokers(outage, (broker) => !fullDisks.listPostponed().includes(broker))
-  const safeStarts = planBrokerStarts(startable, 'plan-starts', disks)
-  const laterStarts = planBrokerStarts(outage, 'plan-rest', disks)
-  const safeBrokers = reviveEachBroker(outage, safeStarts, 'revive', disks)
-  const laterBrokers = reviveEachBroker(outage, laterStarts, 'rest', disks)
+  const revival = { disks, maxStarts, arrivals: watchArrivals() }
+  const safeStarts = planBrokerStarts(startable, 'plan-starts', revival)
+  const laterStarts = planBrokerStarts(outage, 'plan-rest', revival)
+  const safeBrokers = reviveEachBroker(outage, safeStarts, 'revive', revival)
+  const laterBrokers = reviveEachBroker(outage, laterStarts, 'rest', revival)
   const moves = planReplicaMoves(outage)
   const uncleanTopics = recordUncleanElectionTopics()
 

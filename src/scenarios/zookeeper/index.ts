@@ -371,6 +371,7 @@ export const zookeeperScenario: Scenario = {
     snapshot:
       "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
       'folders or .tar.gz files, separated by commas',
+    maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
     ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
   // These are the examples in the help. Each follows `kdr recover zookeeper`.

@@ -96,7 +96,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
 }
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
-const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, sources: ScenarioSources) => {
+const declareDecisions = ({ thresholds, snapshot, ifNeeded, maxStarts }: RecoveryOptions, sources: ScenarioSources) => {
   const confirmed = confirmFailedQuorum(identifyFailedQuorum(snapshot !== null, ifNeeded))
   const { quorum } = confirmed
   const outage = identifyDeadBrokers()
@@ -134,7 +134,12 @@ const declareDecisions = ({ thresholds, snapshot, ifNeeded }: RecoveryOptions, s
   const repairByCase = repairQuorumByCase({ inputs, epochs, snapshot, snapshotPlan, rebuild: rebuild.parts })
   // If a disk has to stay full for now, leave the brokers to the recovery of several brokers, which the diagnosis
   // advises next. That recovery makes room in a safe order.
-  const deadBrokers = reviveDeadBrokers(outage, priorProblems, disks, () => fullDisks.listPostponed().length === 0)
+  const deadBrokers = reviveDeadBrokers(
+    outage,
+    priorProblems,
+    { disks, maxStarts },
+    () => fullDisks.listPostponed().length === 0,
+  )
 
   // Says why the recovered metadata may be out of date, or returns null. If the epochs were not compared, every
   // partition is in doubt.

@@ -1,7 +1,7 @@
 // Restarts the dead brokers of an outage on their own disks, in the order that their partitions need:
 // 1. `planBrokerStarts` plans the order. It postpones starts that are not safe yet, such as those on an empty disk. The
 //    plan lists the postponed starts in its field `held`.
-// 2. `reviveEachBroker` runs the steps of `buildReviveSteps` for each broker of the plan.
+// 2. `reviveEachBroker` runs the steps of `buildReviveSteps` for each broker of the plan, and waits after each group.
 // 3. The scenario elects leaders for the partitions that still have none. Then 1 and 2 run a second time, for the
 //    brokers that are still down.
 // 4. `requireBrokersBack` stops the run if a broker is still missing.
@@ -10,7 +10,7 @@
 // "endangered" if a broker would lead it without all its records. `gone` lists the brokers that the operator has given
 // up.
 
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import {
   type Decision,
   decide,
@@ -30,6 +30,7 @@ import {
 } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
+import { type GroupedStart, groupStarts, listStartGroups, startOneByOne } from '../../judgement/plans/start-groups.ts'
 import {
   type BrokerStartOrder,
   computeSessionExpiryWait,
@@ -56,22 +57,44 @@ import {
   type UncleanElectionTopics,
 } from '../partitions/unclean-election.ts'
 import { surveyUntil } from '../polling.ts'
+import { type BrokerArrivals, noRaceGuard, waitForRivals } from './arrivals.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
 
 const describeStart = ({ broker, because }: PlannedBrokerStart): Message => advise`broker ${broker}: ${because}`
 
-const describeStartOrder = ({ order, held: postponed }: BrokerStartOrder): readonly Message[] => [
-  ...order.map((each, at) => advise`${at + 1}. ${describeStart(each)}`),
+interface StartPlan extends BrokerStartOrder {
+  readonly order: readonly GroupedStart[]
+}
+
+/** What both rounds of starts share. */
+export interface RevivalInputs {
+  readonly disks: ReplicaDisks
+  readonly arrivals: BrokerArrivals
+  /** The size of the largest group. There is no limit by default. */
+  readonly maxStarts?: number | undefined
+}
+
+const nameGroup = (group: readonly GroupedStart[]): string => {
+  const ids = group.map(({ broker }) => broker).join(', ')
+  return group.length > 1 ? `brokers ${ids} together` : `broker ${ids}`
+}
+
+const explainGroup = ([first, ...others]: readonly GroupedStart[]): Message =>
+  first === undefined || others.length > 0 ? 'no record depends on their order' : first.because
+
+const describeStartOrder = ({ order, held: postponed }: StartPlan): readonly Message[] => [
+  ...listStartGroups(order).map((group, at) => advise`${at + 1}. ${nameGroup(group)}: ${explainGroup(group)}`),
   ...postponed.map((each) => advise`not now: ${describeStart(each)}`),
 ]
 
-/** Describes the start order in one line. Neighbouring brokers with the same reason share it. */
-const summarizeStartOrder = ({ order, held: postponed }: BrokerStartOrder): Message => {
-  const starts = order.map(({ broker, because }, at) => {
-    if (order[at + 1]?.because === because) return `broker ${broker}`
-    return advise`broker ${broker} (${order[at - 1]?.because === because ? 'for each: ' : ''}${because})`
+/** Describes the start order in one line. Neighbouring groups with the same reason share it. */
+const summarizeStartOrder = ({ order, held: postponed }: StartPlan): Message => {
+  const groups = listStartGroups(order).map((group) => ({ name: nameGroup(group), because: explainGroup(group) }))
+  const starts = groups.map(({ name, because }, at) => {
+    if (groups[at + 1]?.because === because) return name
+    return advise`${name} (${groups[at - 1]?.because === because ? 'for each: ' : ''}${because})`
   })
   return joinAdvice(
     compact([
@@ -126,9 +149,9 @@ const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerSt
 export const planBrokerStarts = (
   outage: Decision<BrokerOutage>,
   id: 'plan-starts' | 'plan-rest',
-  disks: ReplicaDisks,
-): Decision<BrokerStartOrder> =>
-  decide<BrokerStartOrder>({
+  { disks, maxStarts }: RevivalInputs,
+): Decision<StartPlan> =>
+  decide<StartPlan>({
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
     why:
@@ -148,16 +171,26 @@ export const planBrokerStarts = (
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
-      if (id === 'plan-starts') return { target: planStartOrder(now, brokers, 'postpone', compared) }
-      return { target: appendUninspectedBrokers(now, planStartOrder(now, brokers, 'too', compared)) }
+      const plan =
+        id === 'plan-starts'
+          ? planStartOrder(now, brokers, 'postpone', compared)
+          : appendUninspectedBrokers(now, planStartOrder(now, brokers, 'too', compared))
+      return { target: { ...plan, order: groupStarts(now, disks.facts(), plan.order, maxStarts) } }
     },
-    // Journals of older releases do not have the field `atRisk`.
-    migrate: (journalled) => ({ atRisk: [], ...journalled }),
+    // Journals of older releases have neither `atRisk` nor groups.
+    migrate: (journalled) => {
+      const order = journalled['order'] as readonly PlannedBrokerStart[]
+      return {
+        atRisk: [],
+        ...journalled,
+        order: order.every((start) => 'group' in start) ? order : startOneByOne(order),
+      }
+    },
     preview: (plan) => ({
       sentence:
         plan.order.length === 0
           ? 'start no broker'
-          : `start ${plan.order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
+          : `start ${listStartGroups(plan.order).map(nameGroup).join(', then ')}`,
       changes: describeStartOrder(plan),
     }),
     isRoutine: ({ order, held: postponed }) => order.length + postponed.length === 0,
@@ -165,30 +198,46 @@ export const planBrokerStarts = (
     summary: (plan) => joinAdvice(describeStartOrder(plan), '; ') || 'no broker is left to start',
   })
 
+/** The place of one broker among the starts. */
+interface StartPlace {
+  readonly broker: number
+  readonly isFirstRound: boolean
+  readonly isInGroup: boolean
+  /** The brokers that may still be starting. */
+  readonly rivals: readonly number[]
+  /** The brokers that start after this one. */
+  readonly later: readonly number[]
+}
+
 /**
- * Returns the steps that bring back one broker. Before the start, they elect another leader or copy a replica if this
- * broker would otherwise lead a partition with fewer records than another disk has. `later` lists the brokers that
- * start after this one.
+ * Returns the steps that start one broker. Before the start, they elect another leader or copy a replica if this broker
+ * would otherwise lead a partition with fewer records than another disk has.
  */
 const buildReviveSteps = (
   outage: Decision<BrokerOutage>,
-  broker: number,
-  disks: ReplicaDisks,
-  isFirstRound: boolean,
-  later: readonly number[],
+  { disks, arrivals }: RevivalInputs,
+  { broker, isFirstRound, isInGroup, rivals, later }: StartPlace,
+  uncleanCheck: Step,
 ): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
-  const guards = outageStartGuards()
+  const race = {
+    broker,
+    disks,
+    rivals: outage.valueOrNull()?.dead.filter((each) => rivals.includes(each.broker)) ?? [],
+  }
+  const raceGuards = rivals.length === 0 ? [] : [noRaceGuard(race)]
+  const guards = [...outageStartGuards(), ...raceGuards]
   return [
+    ...(rivals.length === 0 ? [] : [waitForRivals(race)]),
+    uncleanCheck,
     disableUncleanElection(),
     ...electBeforeBrokerStart(disks, broker),
     reconnectBroker({ from, guards, disks }),
-    stopFailedBroker({ from, guards: deadBrokerStopGuards(), disks }),
+    stopFailedBroker({ from, guards: [...deadBrokerStopGuards(), ...raceGuards], disks }),
     ...(disks.endangered().length === 0 ? [] : copyBeforeBrokerStart(disks, broker, later)),
     waitForRegistrationExpiry({ from }),
     ...repairBrokerFiles({ from, disks }, isFirstRound),
-    startFailedBroker({ from, guards, disks, continueOnFailure: true }),
-    waitForBrokerRejoin({ from, continueOnFailure: true }),
+    startFailedBroker({ from, guards, disks, arrivals, isInGroup }),
   ]
 }
 
@@ -198,13 +247,14 @@ export interface BrokerRevival {
   readonly uncleanSeen: () => readonly string[]
 }
 
-/** Returns the steps for each broker of the plan. They depend only on the plan, so a resumed run has the same ones. */
+/** Returns the steps for each broker of the plan. Their keys name only the broker, whatever its group is. */
 export const reviveEachBroker = (
   outage: Decision<BrokerOutage>,
-  plan: Decision<BrokerStartOrder>,
+  plan: Decision<StartPlan>,
   id: 'revive' | 'rest',
-  disks: ReplicaDisks,
+  inputs: RevivalInputs,
 ): BrokerRevival => {
+  const { disks, arrivals } = inputs
   const uncleanChecks = new Map<number, Decision<UncleanElectionTopics>>()
   const getUncleanCheck = (broker: number): Decision<UncleanElectionTopics> => {
     const found = uncleanChecks.get(broker) ?? recordUncleanElectionTopics()
@@ -212,26 +262,41 @@ export const reviveEachBroker = (
     return found
   }
 
+  const buildStart = (place: Omit<StartPlace, 'isFirstRound'>) =>
+    buildReviveSteps(outage, inputs, { ...place, isFirstRound: id === 'revive' }, getUncleanCheck(place.broker).step)
+  const buildWait = (broker: number, isInGroup: boolean) =>
+    waitForBrokerRejoin({ from: selectDeadBroker(outage, broker), arrivals, isInGroup })
+  const toItem = (broker: number, stage: 'start' | 'wait', parts: readonly RunbookPart[]) => ({
+    key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
+    id: `${stage}-${broker}`,
+    title: `broker ${broker}`,
+    parts,
+  })
+
   const each = forEach({
     id,
     title: 'For each broker, in this order',
     sample: () => [
-      getUncleanCheck(0).step,
       ...buildElections(disks, 0, []),
       ...copyBeforeBrokerStart(disks, 0, []),
-      ...buildReviveSteps(outage, 0, disks, id === 'revive', []),
+      ...buildStart({ broker: 0, isInGroup: false, rivals: [1], later: [] }),
+      buildWait(0, false),
     ],
-    items: () =>
-      (plan.valueOrNull()?.order ?? [])
-        .map(({ broker }) => broker)
-        .map((broker, at, all) => ({
-          key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
-          title: `broker ${broker}`,
-          parts: [
-            getUncleanCheck(broker).step,
-            ...buildReviveSteps(outage, broker, disks, id === 'revive', all.slice(at + 1)),
-          ],
-        })),
+    items: () => {
+      const groups = listStartGroups(plan.valueOrNull()?.order ?? [], arrivals.listFailed()).map((group) =>
+        group.map(({ broker }) => broker),
+      )
+      const all = groups.flat()
+      return groups.flatMap((group) => {
+        const isInGroup = group.length > 1
+        const starts = group.map((broker, at) => {
+          const rivals = unique([...group.slice(0, at), ...arrivals.listOverdue()]).filter((other) => other !== broker)
+          const later = all.slice(all.indexOf(broker) + 1)
+          return toItem(broker, 'start', buildStart({ broker, isInGroup, rivals, later }))
+        })
+        return [...starts, ...group.map((broker) => toItem(broker, 'wait', [buildWait(broker, isInGroup)]))]
+      })
+    },
   })
   return { each, uncleanSeen: () => [...uncleanChecks.values()].flatMap((check) => check.valueOrNull()?.on ?? []) }
 }

@@ -25,7 +25,13 @@ import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
-import { projectBroker, projectBrokerLeading, projectElrLeft, projectVoterFetching } from '../../survey/projection.ts'
+import {
+  isProjected,
+  projectBroker,
+  projectBrokerLeading,
+  projectElrLeft,
+  projectVoterFetching,
+} from '../../survey/projection.ts'
 import { type Instant, minutes, seconds } from '../../units.ts'
 import {
   buildReconnectStep,
@@ -130,21 +136,6 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
   return { state: 'under-way', detail, ...recovery }
 }
 
-/**
- * Reports the wait for a broker as done if that broker cannot come back without a repair, so that the run goes on to
- * start the other brokers. A later step reports the broker as missing.
- */
-const skipIfHopeless = (now: Survey, { broker, member: name }: FailedBroker, progress: StepProgress): StepProgress => {
-  const failure =
-    progress.state === 'under-way' && getNodeState(findNodeByName(now, name)) === 'stopped'
-      ? classifyFailure(now, broker)
-      : null
-  const why = progress.fatalReason ?? (failure?.restart === 'no' ? `${name} exited: ${failure.because}` : null)
-  return why === null
-    ? progress
-    : { state: 'done', detail: advise`${why}; NOT BACK, the recovery continues without it` }
-}
-
 /** Returns the survey as it will be when the broker is registered and leads the partitions that waited for it. */
 const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 'broker' | 'member'>): Survey => {
   const yes = known(true, 'projected')
@@ -170,15 +161,33 @@ const withoutCrashedElrMember = (now: Survey, facts: ReplicaFacts, broker: numbe
   return affected.length === 0 ? now : projectElrLeft(now, affected, broker)
 }
 
-interface ContinueOnFailureOption {
-  /** If set, the recovery starts the other brokers even if this one keeps exiting, and reports it at the end. */
-  readonly continueOnFailure?: true
+/** How long a started broker may show no progress. */
+export const REJOIN_TIMEOUT_MS = minutes(15)
+
+export interface ArrivalWatch {
+  readonly onStart: (broker: number) => void
+  /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later step reports it as missing. */
+  readonly check: (now: Survey, broker: FailedBroker) => StepProgress
 }
+
+interface OutageOptions {
+  /** If set, the recovery starts the other brokers even if this one does not come back. */
+  readonly arrivals?: ArrivalWatch
+  /** The start is done once the platform has taken it up. `waitForBrokerRejoin` follows after the group's last start. */
+  readonly isInGroup?: boolean
+}
+
+/** The watch must end a wait before the engine does, which would end the run. */
+const getRejoinBudget = (arrivals: ArrivalWatch | undefined) => ({
+  expected: minutes(1),
+  deadline: REJOIN_TIMEOUT_MS + (arrivals === undefined ? 0 : minutes(1)),
+})
 
 export const waitForBrokerRejoin = ({
   from: failedBroker,
-  continueOnFailure,
-}: FailedBrokerInputs & ContinueOnFailureOption): Step =>
+  arrivals,
+  isInGroup,
+}: FailedBrokerInputs & OutageOptions): Step =>
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
@@ -186,10 +195,12 @@ export const waitForBrokerRejoin = ({
     brief: true,
     why: 'The platform should restart the broker. Wait until it has.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
-    budget: { expected: minutes(1), deadline: minutes(15) },
+    budget: getRejoinBudget(arrivals),
     resolve: async (world) => {
       const { broker } = failedBroker.value()
-      return checkBrokerRejoined(await world.survey(), failedBroker.value()).state === 'done'
+      const now = await world.survey()
+      // In a group, no other step reports that the broker is back.
+      return (!isInGroup || isProjected(now)) && checkBrokerRejoined(now, failedBroker.value()).state === 'done'
         ? { nothing: `broker ${broker} is registered` }
         : { target: failedBroker.value() }
     },
@@ -198,10 +209,7 @@ export const waitForBrokerRejoin = ({
       commands: [commands.list()],
     }),
     expect: withBrokerRejoined,
-    done: (now, failed) =>
-      continueOnFailure === true
-        ? skipIfHopeless(now, failed, checkBrokerRejoined(now, failed))
-        : checkBrokerRejoined(now, failed),
+    done: arrivals?.check ?? checkBrokerRejoined,
   })
 
 // For some causes of a broker's exit, kdr cannot check whether they have been repaired. It then asks the operator
@@ -275,8 +283,9 @@ export const startFailedBroker = ({
   from: failedBroker,
   disks,
   guards = brokerStartGuards(),
-  continueOnFailure,
-}: BrokerStartInputs & ContinueOnFailureOption): Step => {
+  arrivals,
+  isInGroup = false,
+}: BrokerStartInputs & OutageOptions): Step => {
   /**
    * Whether this kdr process has tried to start the broker. A failed start before a resume does not count, because the
    * operator may have repaired its cause since.
@@ -286,10 +295,11 @@ export const startFailedBroker = ({
     id: 'start-broker',
     waitsFor: 'rejoin',
     title: 'Start the failed broker and wait until it has rejoined',
+    skipWait: isInGroup,
     brief: true,
     why: 'The replicas of the broker are on its disk. If it starts there, it copies only what it missed.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
-    budget: { expected: minutes(1), deadline: minutes(15) },
+    budget: getRejoinBudget(arrivals),
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()
@@ -302,7 +312,7 @@ export const startFailedBroker = ({
       if (isAutoRestarting(node)) return { nothing: `the platform is starting ${name}` }
       if (state === 'stopped' || needsNewPod(now, node)) {
         const question = findRepairQuestion(now, broker)
-        if (continueOnFailure === true && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
+        if (arrivals !== undefined && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
 
         // Read the disks that the safety checks need. A "foreign" folder is one with the id of another topic.
@@ -333,14 +343,20 @@ export const startFailedBroker = ({
     acceptLoss: disks.acceptLoss,
     onStart: ({ broker, question }) => {
       tried = true
+      arrivals?.onStart(broker)
       disks.expire([broker])
       if (question !== null) recordConfirmedRepair(failedBroker, broker, question)
     },
     expect: (now, target) => withBrokerRejoined(withoutCrashedElrMember(now, disks.facts(), target.broker), target),
-    done: (now) =>
-      tried && continueOnFailure === true
-        ? skipIfHopeless(now, failedBroker.value(), checkBrokerRejoined(now, failedBroker.value()))
-        : checkBrokerRejoined(now, failedBroker.value()),
+    done: (now) => {
+      const failed = failedBroker.value()
+      const progress = tried && arrivals !== undefined ? arrivals.check(now, failed) : checkBrokerRejoined(now, failed)
+      const state = getNodeState(findNodeByName(now, failed.member))
+      const isStarting = progress.state === 'under-way' && (state === 'running' || state === 'pending')
+      return isInGroup && isStarting
+        ? { state: 'done', detail: `${failed.member} is starting`, routine: true }
+        : progress
+    },
   })
 }
 

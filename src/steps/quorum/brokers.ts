@@ -40,9 +40,16 @@ import { isKnownFalse, known } from '../../model/known.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
+import { watchArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import { type BrokerOutage, filterDeadBrokers } from '../brokers/outage.ts'
-import { type BrokerRevival, describeBrokerState, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
+import {
+  type BrokerRevival,
+  describeBrokerState,
+  planBrokerStarts,
+  type RevivalInputs,
+  reviveEachBroker,
+} from '../brokers/revive.ts'
 import { findLogRecoveryActivity } from '../brokers/start.ts'
 import {
   buildStartStep,
@@ -386,14 +393,15 @@ interface DeadBrokerRevival extends BrokerRevival {
 export const reviveDeadBrokers = (
   outage: Decision<BrokerOutage>,
   priorProblems: Decision<PreexistingProblems>,
-  disks: ReplicaDisks,
+  { disks, maxStarts }: Pick<RevivalInputs, 'disks' | 'maxStarts'>,
   mayStart: () => boolean,
 ): DeadBrokerRevival => {
   const startable = filterDeadBrokers(outage, mayStart)
-  const firstPlan = planBrokerStarts(startable, 'plan-starts', disks)
-  const secondPlan = planBrokerStarts(startable, 'plan-rest', disks)
-  const firstStarts = reviveEachBroker(outage, firstPlan, 'revive', disks)
-  const secondStarts = reviveEachBroker(outage, secondPlan, 'rest', disks)
+  const revival = { disks, maxStarts, arrivals: watchArrivals() }
+  const firstPlan = planBrokerStarts(startable, 'plan-starts', revival)
+  const secondPlan = planBrokerStarts(startable, 'plan-rest', revival)
+  const firstStarts = reviveEachBroker(outage, firstPlan, 'revive', revival)
+  const secondStarts = reviveEachBroker(outage, secondPlan, 'rest', revival)
   const parts = [
     firstPlan.step,
     firstStarts.each,

@@ -7,6 +7,7 @@ import { groupFlags } from '../../command-loader.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
+  createIntegerParser,
   DEPLOYMENT_FLAG,
   DRY_RUN_FLAG,
   type FlagTable,
@@ -45,6 +46,7 @@ const SCENARIO_FLAGS = {
   '--if-needed': defineScenarioFlag('ifNeeded'),
   '--if-stalled': defineScenarioFlag('ifStalled'),
   '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },
+  '--max-starts <n>': { ...defineScenarioFlag('maxStarts'), parse: createIntegerParser(1, 10_000) },
   '--schemas <file>': defineScenarioFlag('schemas'),
   '--snapshot <paths>': defineScenarioFlag('snapshot'),
   '--group <name>': defineScenarioFlag('group'),

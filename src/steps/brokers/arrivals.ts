@@ -1,0 +1,114 @@
+// Follows the brokers of an outage from their start until they are back, while the run goes on to start others.
+//
+// The groups of the plan are only a prediction. Right before each start, `waitForRivals` and `noRaceGuard` check on the
+// cluster that the broker shares no partition with a starting one for which their order matters.
+import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
+import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { defineBrokerGuard, labelBroker } from '../../judgement/guards/partitions.ts'
+import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
+import { listRacedPartitions } from '../../judgement/plans/start-groups.ts'
+import { advise, type Message } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { formatDuration, type Instant, minutes } from '../../units.ts'
+import { getNodeState } from '../nodes.ts'
+import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import type { FailedBroker } from './failed-broker.ts'
+import { type ArrivalWatch, checkBrokerRejoined, REJOIN_TIMEOUT_MS } from './start.ts'
+
+/** Returns why the broker cannot come back without a repair, or null if it still may. */
+const explainFailedStart = (now: Survey, { broker, member }: FailedBroker, progress: StepProgress): Message | null => {
+  const hasExited = progress.state === 'under-way' && getNodeState(findNodeByName(now, member)) === 'stopped'
+  const failure = hasExited ? classifyFailure(now, broker) : null
+  return progress.fatalReason ?? (failure?.restart === 'no' ? `${member} exited: ${failure.because}` : null)
+}
+
+export interface BrokerArrivals extends ArrivalWatch {
+  /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
+  readonly listFailed: () => readonly number[]
+  /** Those among them that only took too long, and so may still arrive at any moment. */
+  readonly listOverdue: () => readonly number[]
+}
+
+/** Creates the watch for one run. It is not journalled, because a resume waits for each broker again. */
+export const watchArrivals = (): BrokerArrivals => {
+  const lastProgress = new Map<number, { readonly at: Instant; readonly activity: string | undefined }>()
+  const failures = new Map<number, 'exited' | 'overdue'>()
+
+  const isOverdue = (now: Survey, broker: number, { state, activity }: StepProgress): boolean => {
+    const last = lastProgress.get(broker)
+    if (last !== undefined && state !== 'done' && (activity === undefined || activity === last.activity))
+      return state === 'under-way' && now.brokers.known && now.takenAt - last.at >= REJOIN_TIMEOUT_MS
+    lastProgress.set(broker, { at: now.takenAt, activity })
+    return false
+  }
+
+  return {
+    onStart: (broker) => void lastProgress.delete(broker),
+    check: (now, failed) => {
+      const progress = checkBrokerRejoined(now, failed)
+      const cause = explainFailedStart(now, failed, progress)
+      if (cause === null && !isOverdue(now, failed.broker, progress)) return progress
+      failures.set(failed.broker, cause === null ? 'overdue' : 'exited')
+      const why = cause ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
+      return { state: 'done', detail: advise`${why}; NOT BACK, the recovery continues without it` }
+    },
+    listFailed: () => [...failures.keys()],
+    listOverdue: () => [...failures].flatMap(([broker, kind]) => (kind === 'overdue' ? [broker] : [])),
+  }
+}
+
+export interface StartRace {
+  readonly broker: number
+  /** The brokers that were started before it, and that the run has not seen arrive. */
+  readonly rivals: readonly FailedBroker[]
+  readonly disks: ReplicaDisks
+}
+
+/** Returns why the broker has to wait for its rivals, or null if it may start now. */
+const explainRace = (now: Survey, { broker, rivals, disks }: StartRace): string | null => {
+  const starting = rivals.flatMap((rival) => {
+    const progress = checkBrokerRejoined(now, rival)
+    return progress.state === 'done' || explainFailedStart(now, rival, progress) !== null ? [] : [rival.broker]
+  })
+  if (starting.length === 0) return null
+  const subject = `${nameBrokers(starting, 'is', 'are')} still starting`
+  if (!hasFacts(now, 'brokers', 'partitions'))
+    return `${subject}, and ${explainUnread(now, 'brokers', 'partitions').unknown}`
+  const raced = listRacedPartitions(now, disks.facts(), listCoStartedBrokers(now, broker), starting)
+  return raced.length === 0 ? null : `${subject}, and the order of the starts matters for ${joinTruncated(raced)}`
+}
+
+/** Refuses a start whose safety would depend on which broker is back first. It cannot be forced. */
+export const noRaceGuard = (race: StartRace): Guard<{ readonly broker: number }> =>
+  defineBrokerGuard(BLANK_DISK_GUARD, (now, target) => {
+    const because = explainRace(now, race)
+    return because === null
+      ? null
+      : buildUnknownRefusal(BLANK_DISK_GUARD, because, labelBroker(target), 'resume the run, which waits for them')
+  })
+
+export const waitForRivals = (race: StartRace): Step =>
+  waitFor<null>({
+    id: 'await-earlier',
+    waitsFor: 'rejoin',
+    title: 'Wait for the brokers that must be back first',
+    why: 'If a replica that may lack records is back first, Kafka could elect it.',
+    aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
+    budget: { expected: minutes(1), deadline: REJOIN_TIMEOUT_MS },
+    resolve: async (world) => {
+      await race.disks.refresh(world, await world.survey(), [])
+      return { target: null }
+    },
+    isRoutine: () => true,
+    preview: () => `wait until broker ${race.broker} depends on no broker that is still starting`,
+    done: (now) => {
+      const detail = explainRace(now, race)
+      if (detail === null) return { state: 'done', detail: `broker ${race.broker} depends on no starting broker` }
+      const activity = race.rivals.map((rival) => checkBrokerRejoined(now, rival).activity ?? '').join('')
+      return { state: 'under-way', detail, activity }
+    },
+  })

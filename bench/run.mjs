@@ -13,6 +13,7 @@ import { openLab } from './lab.mjs'
 import { openMachine } from './machine.mjs'
 import { stopped } from './measure.mjs'
 import { backup, keyBackup } from './parts/backup.mjs'
+import { brokerStarts } from './parts/broker-starts.mjs'
 import { corpus } from './parts/corpus.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
@@ -42,6 +43,7 @@ const PARTS = {
   'corpus-zk': corpus('runbook'),
   'corpus-chart': corpus('chart'),
   recover: () => recover,
+  'broker-starts': brokerStarts,
   failover: () => failover,
   restore,
   backup,

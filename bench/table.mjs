@@ -4,6 +4,7 @@ const short = (value) => String(Number(value.toPrecision(3)))
 const seconds = (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`)
 const WORDS = {
   s: seconds,
+  min: (value) => `${short(value)} min`,
   objects: String,
   requests: String,
   rows: (value) => `${value} rows`,

@@ -136,6 +136,21 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
   return { ...plan, scenario, ...drawn, ...overrides, options: { ...options, ...alone } }
 }
 
+/** Draws an outage of many of nine brokers, which start in groups and arrive in a random order. */
+export const drawNineBrokerCase = (seed: number): ChaosCase => {
+  const random = createSeededRandom(seed, 'nine brokers')
+  const before = Array.from({ length: random.between(0, 2) }, () =>
+    pickRandom(random, ['last in sync', 'hang', 'moving', 'ails', 'wiped', 'older disk', ...FOLDER_INCIDENTS] as const),
+  )
+  return drawChaosCase(seed, {
+    shape: 'nine',
+    incidents: [...before, pickRandom(random, ['many brokers', 'many brokers', 'power cut', 'blackout'] as const)],
+    advised: true,
+    crash: random.next() < 0.3 ? random.between(1, 200) : null,
+    options: { faults: { slowStart: { by: seconds(100), probability: 0.8, isRandom: true } } },
+  })
+}
+
 const isLossIncident = (incident: IncidentKind): boolean =>
   incident === 'unmounted' || [...LOSS_INCIDENTS, ...FOLDER_INCIDENTS].some((loss) => loss === incident)
 

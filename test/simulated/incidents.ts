@@ -48,7 +48,7 @@ const addStaleReplicaTopic = (topics: readonly SimTopicOptions[]): readonly SimT
 ]
 
 const CLUSTER_SHAPES = ['tidy', 'five', 'haunted', 'combined', 'half combined', 'one node', 'one broker'] as const
-type ClusterShape = (typeof CLUSTER_SHAPES)[number]
+type ClusterShape = (typeof CLUSTER_SHAPES)[number] | 'nine'
 
 const OPTIONS_BY_SHAPE: Readonly<Record<ClusterShape, (random: SeededRandom) => Partial<SimulationOptions>>> = {
   tidy: () => ({}),
@@ -60,6 +60,11 @@ const OPTIONS_BY_SHAPE: Readonly<Record<ClusterShape, (random: SeededRandom) => 
     fourLetterWords: ['srvr'],
     chroot: pickRandom(random, ['', '/kafka']),
     logDirs: 2,
+  }),
+  nine: (random) => ({
+    ids: [1, 2, 3, 4, 5, 6, 7, 8, 9],
+    racks: ['a', 'b', 'c'],
+    topics: makeMessyTopics(random).map((topic) => (topic.name === 'orders' ? { ...topic, partitions: 9 } : topic)),
   }),
   haunted: (random) => ({ ids: FIVE_BROKER_IDS, topics: addStaleReplicaTopic(makeMessyTopics(random)) }),
   combined: (random) => ({ mode: 'kraft', combined: 3, topics: makeMessyTopics(random) }),
@@ -100,6 +105,7 @@ export const LOSS_INCIDENTS = [
  */
 export const FOLDER_INCIDENTS = ['folder missing', 'folder shortened', 'folder foreign', 'led empty'] as const
 export type IncidentKind =
+  | 'many brokers'
   | (typeof OUTAGE_INCIDENTS)[number]
   | (typeof LOSS_INCIDENTS)[number]
   | (typeof FOLDER_INCIDENTS)[number]
@@ -211,6 +217,8 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
     const names = await simulation.faults.inject('stop-broker', {}, NO_ABORT)
     return { description: `stopped ${names.join()}`, repair: noop }
   },
+  'many brokers': async (simulation, random) =>
+    killNodes(simulation, pickSeveral(random, listRunningBrokers(simulation), random.between(3, 9))),
   'power cut': async (simulation) => {
     getDisasters(simulation).cutPower()
     return { description: 'killed everything', repair: noop }

@@ -14,8 +14,8 @@ interface FaultChance {
 export interface MisbehaviourOptions {
   /** Names of port calls that never answer, such as `kafka.metadata`: only a deadline ends them. */
   readonly hang?: readonly (FaultChance & { readonly call: string })[]
-  /** A start takes longer by this. */
-  readonly slowStart?: FaultChance & { readonly by: Millis }
+  /** A start takes longer by this, or by a random time up to this. */
+  readonly slowStart?: FaultChance & { readonly by: Millis; readonly isRandom?: true }
   /** A broker exits again this long after its start. */
   readonly exitAfterStart?: FaultChance & { readonly after: Millis; readonly broker?: number }
   /** A replica needs longer by this to catch up. */
@@ -62,7 +62,10 @@ export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRa
   const silent = createTrigger(faults.silentPing, random)
   return {
     hangs: (call) => hangs.some((hang) => hang.call === call && hang.drawn()),
-    startDelay: () => (slowStart() ? (faults.slowStart?.by ?? 0) : 0),
+    startDelay: () => {
+      if (faults.slowStart === undefined || !slowStart()) return 0
+      return faults.slowStart.isRandom ? random.between(0, faults.slowStart.by) : faults.slowStart.by
+    },
     catchUpDelay: () => (slowCatchUp() ? (faults.slowCatchUp?.by ?? 0) : 0),
     exitAfter: (broker) => {
       const exit = faults.exitAfterStart

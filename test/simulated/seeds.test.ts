@@ -1,7 +1,7 @@
 // Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and no good
 // news is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
 import { describe, expect, it } from 'vitest'
-import { drawChaosCase, runChaosCase } from './chaos.ts'
+import { drawChaosCase, drawNineBrokerCase, runChaosCase } from './chaos.ts'
 import { FOLDER_INCIDENTS } from './incidents.ts'
 import { withoutDiskComparison, withoutLossCounting } from './mutants.ts'
 
@@ -21,6 +21,17 @@ describe('random incidents', () => {
       expect(problems, `seed ${seed}, ${chaosCase.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
     }
   })
+})
+
+describe('random outages of nine brokers', () => {
+  const count = ONE === undefined ? Number(process.env['KDR_SEEDS'] ?? 16) : 1
+  it.each(Array.from({ length: count }, (_, at) => FIRST + at))(
+    'break no safety invariant with seed %i',
+    async (seed) => {
+      const { story, result, problems } = await runChaosCase(drawNineBrokerCase(seed))
+      expect(problems, `${result?.why}: ${story.join('; ')}`).toEqual([])
+    },
+  )
 })
 
 describe.each([

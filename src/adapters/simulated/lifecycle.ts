@@ -232,7 +232,9 @@ export const pauseSimNode = (cluster: SimCluster, node: SimNode): void => {
 
 /** Ends a process by its own exit. The code 143 is the orderly exit after SIGTERM, and any other is a crash. */
 const exitProcess = (cluster: SimCluster, node: SimNode, code: number, lines: readonly string[]): void => {
-  if (code !== 143) node.exits += 1
+  // A pod that is being scaled away is deleted, however its process ends.
+  const set = cluster.findStatefulSet(node)
+  if (code !== 143 && (set === null || isInOrdinalRange(set, node))) node.exits += 1
   appendLog(cluster, node, lines)
   cluster.recordEffect('world', 0, 'exit', node.name)
   onProcessEnd(cluster, node, { code, signal: code === 143 ? 'SIGTERM' : null, oomKilled: false })

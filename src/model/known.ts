@@ -3,7 +3,7 @@
 
 import { omitUndefined } from '../collections.ts'
 import type { ErrorCode } from '../error-codes.ts'
-import { errorMessage, hasCode } from '../errors.ts'
+import { errorMessage, hasCode, isAuthorizationError } from '../errors.ts'
 import type { Message } from '../message.ts'
 
 /** The source of an observation: `Metadata from 127.0.0.1:19101`, `process table`, `projected`. */
@@ -63,19 +63,29 @@ export const mayStillCome = (observed: Known<unknown>): boolean =>
 
 /** Kafka's answers to a request that it does not take from this client. */
 const REFUSAL_CODES: readonly ErrorCode[] = [
-  'kafka-cluster-authorization-failed',
   'kafka-invalid-request',
   'kafka-unsupported-version',
   'kafka-policy-violation',
 ] as const
 
+/** Fails a read because one of its parts is unknown. It keeps that part's code, which says whether waiting can help. */
+export class UnreadPartError extends Error {
+  readonly unknownCode: UnknownCode | undefined
+
+  constructor(part: string, { why, code }: UnknownValue) {
+    super(`${part}: ${why}`)
+    this.unknownCode = code
+  }
+}
+
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
+  if (error instanceof UnreadPartError) return error.unknownCode
   if (hasCode(error, 'api-not-offered', 'no-platform')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
   const withCause = [error, error instanceof Error && error.cause]
   if (withCause.some((each) => hasCode(each, 'authentication-failed'))) return 'login-refused'
   if (withCause.some((each) => hasCode(each, 'EHOSTUNREACH'))) return 'no-route'
-  if (hasCode(error, 'forbidden', ...REFUSAL_CODES)) return 'refused'
+  if (isAuthorizationError(error) || hasCode(error, 'forbidden', ...REFUSAL_CODES)) return 'refused'
   return hasCode(error, 'timeout') || (error instanceof Error && error.name === 'TimeoutError') ? 'timeout' : undefined
 }
 

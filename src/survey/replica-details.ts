@@ -3,7 +3,7 @@
 // reads the offsets of large clusters in chunks.
 import { sumBy } from '../collections.ts'
 import { onCode } from '../errors.ts'
-import type { Known } from '../model/known.ts'
+import { type Known, UnreadPartError } from '../model/known.ts'
 import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
 import type { LaggingReplica, LogEndOffsets, OpenTransaction, ReplicationThrottle, Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -79,7 +79,7 @@ export const readReplicationThrottles = async (
   const read = async (type: 'broker' | 'topic'): Promise<readonly ReplicationThrottle[]> => {
     const answers = await kafka.configs(type, named[type], THROTTLE_KEYS[type], signal)
     return [...answers].flatMap(([name, configs]) => {
-      if (!configs.known) throw new Error(`${type} ${name}: ${configs.why}`)
+      if (!configs.known) throw new UnreadPartError(`${type} ${name}`, configs)
       const values = Object.fromEntries(
         [...configs.value].flatMap(([key, value]) => (value !== null && isThrottleSet(value) ? [[key, value]] : [])),
       )
@@ -103,7 +103,7 @@ const readOpenProducers = async (
   signal: AbortSignal,
 ): Promise<readonly OpenProducer[]> =>
   (await kafka.producers(partitions, signal)).flatMap(({ producers, ...at }) => {
-    if (!producers.known) throw new Error(`${formatPartition(at)}: ${producers.why}`)
+    if (!producers.known) throw new UnreadPartError(formatPartition(at), producers)
     return producers.value.flatMap((producer) =>
       producer.openSince === null ? [] : [{ ...at, ...producer, openSince: producer.openSince }],
     )

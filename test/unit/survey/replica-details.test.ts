@@ -1,10 +1,11 @@
 // Whether a transaction hangs is told per partition, in one look that what ends meanwhile does not mislead.
 import { describe, expect, it } from 'vitest'
+import { knownUnlessRefused } from '../../../src/adapters/kafka/connection/failures.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { listHangingTransactions } from '../../../src/judgement/diagnosis/hanging-transactions.ts'
-import { known, unknown } from '../../../src/model/known.ts'
+import { known, mayStillCome, unknown, unknownAfter } from '../../../src/model/known.ts'
 import type { KafkaReader, MetadataView, TopicPartition } from '../../../src/ports/kafka.ts'
-import { readOpenTransactions } from '../../../src/survey/replica-details.ts'
+import { readOpenTransactions, readReplicationThrottles } from '../../../src/survey/replica-details.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { makeHealthySurvey, SURVEY_TIME, TEST_SOURCE } from '../../helpers/survey.ts'
 
@@ -138,4 +139,24 @@ describe('an open transaction', () => {
       'orders-3: TOPIC_AUTHORIZATION_FAILED',
     )
   })
+})
+
+it.each([
+  ['TOPIC_AUTHORIZATION_FAILED', 29, false],
+  ['CLUSTER_AUTHORIZATION_FAILED', 31, false],
+  ['NOT_LEADER_OR_FOLLOWER', 6, true],
+])('tells whether transactions and throttles may still come after %s', async (_, error, mayCome) => {
+  const answer = knownUnlessRefused({ error, message: null }, undefined as never, TEST_SOURCE)
+  const kafka: KafkaReader = {
+    ...reader({}).kafka,
+    producers: async (rows) => rows.map((at) => ({ ...at, producers: answer })),
+    configs: async (_type, names) => new Map(names.map((name) => [name, answer])),
+  }
+  const reads = await Promise.allSettled([
+    readOpenTransactions(kafka, view, { now: () => SURVEY_TIME }, NO_ABORT),
+    readReplicationThrottles(kafka, view, NO_ABORT),
+  ])
+  expect(
+    reads.map((read) => (read.status === 'rejected' ? mayStillCome(unknownAfter(read.reason, TEST_SOURCE)) : 'read')),
+  ).toEqual([mayCome, mayCome])
 })

@@ -10,10 +10,10 @@ import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
-import { findMissedFact } from '../../judgement/brokers/status.ts'
+import { findConnectionFailure, findMissedFact } from '../../judgement/brokers/status.ts'
 import { advise, joinAdvice, type Message, spellCommands, uniqueMessages } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
-import { isUnknownBecause, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownFalse, isUnknownBecause, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { adviseToolPause, type ManagingTool } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { LogEndOffsets, Survey } from '../../model/survey.ts'
@@ -240,6 +240,14 @@ const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends'], selection:
   })
 }
 
+/**
+ * Whether a broker stays registered without answering, as one without file descriptors does. The read of the log end
+ * offsets then times out until the run has restarted that broker.
+ */
+const hasSilentBroker = (now: Survey): boolean =>
+  hasFacts(now, 'brokers') &&
+  now.brokers.value.some(({ id, registered }) => !isKnownFalse(registered) && findConnectionFailure(now, id) !== null)
+
 const captureSnapshot = async (
   world: ReadWorld,
   now: SurveyWith<'members'>,
@@ -265,7 +273,8 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
     resolve: async (world) => {
       const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'logs'])
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
-      return findMissedFact(now, 'partitions', 'logs') ?? { target: await captureSnapshot(world, now, outage.value()) }
+      const missed = findMissedFact(now, 'partitions') ?? (hasSilentBroker(now) ? null : findMissedFact(now, 'logs'))
+      return missed ?? { target: await captureSnapshot(world, now, outage.value()) }
     },
     preview: (_, commands) => ({
       sentence: 'save the state of the cluster in the folder of the run',

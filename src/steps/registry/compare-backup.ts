@@ -2,13 +2,15 @@
 // have been deleted on purpose.
 import { decide, type Step } from '../../engine/step.ts'
 import { describeLostSchemas, type StoreComparer, toSchemaRestoreCommand } from '../../judgement/store-evidence.ts'
+import { buildLossFinding } from '../../model/loss.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 
 interface BackupComparison {
-  readonly isCompared: boolean
+  /** `unread`: there may be a backup, but kdr could not compare with it. */
+  readonly state: 'compared' | 'unread' | 'skipped'
   readonly text: string
   /** The arguments after `kdr` that restore the missing schemas, or null if none is known to be missing. */
   readonly repair: readonly string[] | null
@@ -16,12 +18,16 @@ interface BackupComparison {
 
 export const compareBackupSchemas = async (now: Survey, compare: StoreComparer): Promise<BackupComparison> => {
   const lost = (await compare(now))?.lostSchemas
-  const notCompared = (why: string) => ({ isCompared: false, text: `not compared with a backup: ${why}`, repair: null })
-  if (lost?.known === false) return notCompared(lost.why)
-  if (!lost?.value) return notCompared('the store has none of this cluster')
+  const notCompared = (state: BackupComparison['state'], why: string) => ({
+    state,
+    text: `not compared with a backup: ${why}`,
+    repair: null,
+  })
+  if (lost?.known === false) return notCompared('unread', lost.why)
+  if (!lost?.value) return notCompared('skipped', 'the store has none of this cluster')
   return lost.value.versions.length === 0
-    ? { isCompared: true, text: `no schema of ${lost.value.backup} is lost`, repair: null }
-    : { isCompared: true, text: describeLostSchemas(lost.value), repair: toSchemaRestoreCommand(lost.value) }
+    ? { state: 'compared', text: `no schema of ${lost.value.backup} is lost`, repair: null }
+    : { state: 'compared', text: describeLostSchemas(lost.value), repair: toSchemaRestoreCommand(lost.value) }
 }
 
 /** Builds the step. It comes after the restarts, so that a slow store cannot delay them. */
@@ -35,10 +41,17 @@ export const checkBackupSchemas = (compare: StoreComparer): Step =>
     resolve: async (world) => {
       const now = await world.survey()
       return now.registry.by === PROJECTED_SOURCE
-        ? { target: { isCompared: false, text: 'kdr compares them once the registry answers', repair: null } }
+        ? { target: { state: 'skipped', text: 'kdr compares them once the registry answers', repair: null } }
         : { target: await compareBackupSchemas(now, compare) }
     },
     summary: ({ text }) => text,
     shortfalls: (_, { text, repair }) => (repair === null ? [] : [{ ...shortfall('not-restored', text), repair }]),
-    coverage: (_, { isCompared }) => ({ extent: isCompared ? 'all' : 'nothing', what: 'the schemas of the backup' }),
+    loss: (_, { state }) =>
+      state === 'unread'
+        ? buildLossFinding('backup', 'backup store', { unchecked: 'the schemas of the backup' })
+        : undefined,
+    coverage: (_, { state }) => ({
+      extent: state === 'compared' ? 'all' : 'nothing',
+      what: 'the schemas of the backup',
+    }),
   }).step

@@ -67,9 +67,11 @@ export const useCommandLine = () => {
     )
 
     /** Starts a cluster on empty disks, in place of the one with its name. */
-    const deploy = (options: WorldOptions = {}) => {
+    const deploy = (options: WorldOptions = {}, host = '127.0.0.1') => {
       const begins = Math.max(Date.now(), ...[...clusters.values()].map(({ ports }) => ports.clock.now() + 60_000))
       const world = modules.createSimWorld({ seed: 1, mode: 'zookeeper', cluster: 'prod', begins, ...options })
+      for (const node of world.cluster.brokers)
+        Object.assign(node, { address: node.address.replace('127.0.0.1', host) })
       const life = modules.startProcessLife(world)
       clusters.set(options?.cluster ?? 'prod', life)
       return life

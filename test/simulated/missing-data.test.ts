@@ -66,6 +66,23 @@ describe('a cluster that has come back empty', () => {
     expect((await run(7, 'diagnose')).text).toContain(`--backup ${backup}`)
   })
 
+  it('is recognised at new addresses, unless it has topics of its own', async () => {
+    const { run, deploy, backup } = await stage()
+    deploy({ ...RECREATED, begins: Date.now() + days(2) }, '127.0.0.2')
+    expect((await run(7, 'diagnose')).text).toContain(backup)
+    deploy({ seed: 2, topics: [OFFSETS, { name: 'clicks', partitions: 1 }] }, '127.0.0.2')
+    await run(0, 'diagnose')
+  })
+
+  it('is not settled by a week of scheduled saved states', async () => {
+    const { run, deploy } = await stage()
+    const cluster = deploy(RECREATED)
+    await produce(cluster)
+    await run(0, 'assess --save')
+    await cluster.ports.clock.sleep(days(8))
+    await run(7, 'diagnose')
+  })
+
   it('still gets its servers repaired', async () => {
     const { kdr, deploy } = await stage()
     const { faults, ports } = deploy(EMPTY)
@@ -215,6 +232,6 @@ describe('schemas that only the backup has', () => {
   it('do not keep the registry down if the store is gone', async () => {
     const { run, store } = await loseSchemas()
     renameSync(store, `${store}.away`)
-    expect((await run(0, RECOVER)).text).toContain('not compared with a backup')
+    expect((await run(0, RECOVER)).text).toMatch(/not compared with a backup.*Loss: not known/)
   })
 })

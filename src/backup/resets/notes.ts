@@ -16,7 +16,7 @@ const PARALLEL_READS = 8
 
 const noteSchema = v.object({
   schema: v.literal(NOTE_FORMAT),
-  /** `noticed`: a backup was made while the data was missing. The other two settle the reset. */
+  /** `noticed`: a backup or a saved survey was made while the data was missing. The other two settle the reset. */
   kind: v.picklist(['noticed', 'restored', 'accepted']),
   at: v.number(),
   by: v.string(),

@@ -28,7 +28,7 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { readRunSummary } from '../../report/history.ts'
 import { listWholeRestores } from '../../report/restore-records.ts'
-import { parseInstant, seconds } from '../../units.ts'
+import { type Instant, parseInstant, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { type ChosenStore, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
@@ -58,23 +58,33 @@ const isStoreShared = ({ invocation, world, chosen }: ResetContext): boolean => 
   )
 }
 
+/** Whether a broker is seen to run since before this time. A backup of that time with another id is then not its own. */
+const hasBrokerSince = async ({ world, signal }: ResetContext, time: Instant): Promise<boolean> => {
+  const nodes = await world.ports.platform.members(signal).catch(() => [])
+  const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+  return listKnownValues(brokers.map(({ startedAt }) => startedAt)).some((at) => at !== null && at < time)
+}
+
 /** Whether the cluster of this backup, which has another id, ran in this cluster's place. */
-const isFormerCluster = async (context: ResetContext, { endpoints, takenAt }: EarlierState): Promise<boolean> => {
-  const { world, store, listing, present, signal } = context
-  const { settings, ports } = world
+const isFormerCluster = async (context: ResetContext, last: EarlierState): Promise<boolean> => {
+  const { endpoints, takenAt } = last
+  const { invocation, world, store, listing, present, signal } = context
+  const { settings } = world
   const own = [...present.endpoints, ...world.endpoints, ...settings.bootstrap]
   const hasOwnAddress = endpoints.some((address) => own.includes(address))
-  if (isStoreShared(context)) {
-    if (!hasOwnAddress) return false
-    // Two Kubernetes clusters may use the same names. A broker that already ran at that backup belongs to the other.
-    const brokers = (await ports.platform.members(signal).catch(() => [])).filter(({ roles }) =>
-      roles.includes('broker'),
-    )
-    return !listKnownValues(brokers.map(({ startedAt }) => startedAt)).some((at) => at !== null && at < takenAt)
-  }
+  // Two Kubernetes clusters may use the same names.
+  if (isStoreShared(context)) return hasOwnAddress && !(await hasBrokerSince(context, takenAt))
   if (hasOwnAddress) return true
   const otherIds = new Set(listing.backups.map(({ cluster_id }) => cluster_id).filter((id) => id !== present.clusterId))
-  if (settings.platform.kind !== 'docker' || otherIds.size > 1) return false
+  if (otherIds.size > 1) return false
+
+  // New hosts and a new managed cluster have new addresses too. Their clients create only the old topics again.
+  const formerTopics = new Set(listUserTopics(last))
+  const mayReplaceIt =
+    invocation.options.store === undefined && listUserTopics(present).every((topic) => formerTopics.has(topic))
+  if (mayReplaceIt && !(await hasBrokerSince(context, takenAt))) return true
+
+  if (settings.platform.kind !== 'docker') return false
   const criteria = { isOnDocker: true, project: settings.platform.project }
   return areContainerAddresses({ store, criteria, signal }, endpoints)
 }
@@ -209,12 +219,12 @@ export const noteRestore = async (target: NoteTarget, { outcome, exit }: RunResu
     await tryNoteReset(target, null)
 }
 
-/** Warns if a new backup lacks the data from before a reset. */
-export const noteBackup = async (target: NoteTarget): Promise<void> => {
+/** Warns if a new backup or saved state lacks the data from before a reset. */
+export const noteBackup = async (target: NoteTarget, what: 'backup' | 'saved state' = 'backup'): Promise<void> => {
   const reset = await tryNoteReset(target, 'noticed')
   if (reset !== null)
     printWrapped(
       target.invocation.terminal,
-      advise`warning: ${describeReset(reset)}. The new backup lacks that data; ${kdr('diagnose')} lists your choices`,
+      advise`warning: ${describeReset(reset)}. The new ${what} lacks that data; ${kdr('diagnose')} lists your choices`,
     )
 }

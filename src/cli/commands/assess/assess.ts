@@ -40,7 +40,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
-import { noteReset } from '../../run/resets.ts'
+import { noteBackup, noteReset } from '../../run/resets.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
@@ -292,6 +292,7 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
     if (store !== null) await saveNodes(invocation, world, store, invocation.interruption.signal)
     busy.close()
     printSavedSurvey(invocation, survey, saved)
+    if (chosenStore !== null) await noteBackup({ invocation, world, chosen: chosenStore }, 'saved state')
     return survey.missing.length === 0 ? 'ok' : 'backupIncomplete'
   } finally {
     busy.close()

@@ -5,6 +5,7 @@ import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { hasFacts, listNodesWithoutBroker } from '../model/facts.ts'
+import { isKnownTrue } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
 import {
   formatPartition,
@@ -42,6 +43,7 @@ import { checkTieredLogs } from './loss/tiering.ts'
 import { computeLeaderImbalance } from './plans/reassignment.ts'
 import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from './preexisting.ts'
 import { findMetadataDoubt, findMetadataLossProof, listServingBrokers } from './quorum/identity.ts'
+import { getZooKeeperView } from './survey-views.ts'
 
 /** What every check compares with. */
 interface HealthCriteria {
@@ -266,11 +268,12 @@ export const checkNodeHealth = (now: Survey, uptime: Millis): readonly GradedChe
  * Passes if the survey has one cluster id, which means that ZooKeeper and Metadata agree. A broker whose disk belongs
  * to another cluster does not start (InconsistentClusterIdException).
  */
-const checkOneClusterId = ({ clusterId }: Survey): SourcedOutcome =>
-  withSource(
-    clusterId.by,
-    clusterId.known ? passCheck(toEvidence(1, 'cluster id'), clusterId.value) : unknownCheck(clusterId.why),
-  )
+const checkOneClusterId = (survey: Survey): SourcedOutcome => {
+  const [{ clusterId }, view] = [survey, getZooKeeperView(survey)]
+  if (!clusterId.known) return unreadableCheck(clusterId)
+  if (view !== null && isKnownTrue(view.quorum) && !view.clusterId.known) return unreadableCheck(view.clusterId)
+  return withSource(clusterId.by, passCheck(toEvidence(1, 'cluster id'), clusterId.value))
+}
 
 const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   const { coordination } = survey

@@ -393,7 +393,7 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
 /** Diagnoses the registry. Lost schemas are reported first, because a restart makes their loss worse. */
 export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisContext = {}): RuleResult => {
   const view = getRegistryView(survey)
-  if (view === null || findDependencyProblem(survey) !== null) return diagnoseInstances(survey)
+  if (view === null || findProvenDependencyProblem(survey) !== null) return diagnoseInstances(survey)
   const describe = (names: readonly string[], holder: string) =>
     `${view.topic} has lost ${plural(names.length, 'schema')} that ${holder}: ${joinTruncated(names, 3)}`
   const inMemory = listMemoryOnlySchemas(view)

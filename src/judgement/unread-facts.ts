@@ -36,6 +36,9 @@ export const findUnreadDiskSpace = (now: Survey, broker: number): UnreadFact | n
     volumes.flatMap(({ usableBytes, totalBytes }) => [usableBytes, totalBytes]),
   )
 
+export const findUnreadLog = (now: Survey, brokers: readonly number[]): UnreadFact | null =>
+  findUnreadBrokerNode(now, brokers, ({ signals }) => [signals])
+
 const findUnreadQuorum = ({ coordination }: Survey): UnreadFact | null =>
   findUnread('the quorum', [coordination.known ? coordination.value.quorum : coordination])
 

@@ -3,7 +3,7 @@
 // ZooKeeper to which the controller should have reacted.
 import { parseJsonObject } from '../collections.ts'
 import { CONTROLLER_ZNODE } from '../model/formats/zookeeper-data.ts'
-import { isKnownFalse, isKnownTrue, known } from '../model/known.ts'
+import { isKnownFalse, isKnownTrue, known, type UnknownValue } from '../model/known.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
@@ -161,12 +161,17 @@ export const checkControllerActs = async (
 ): Promise<Survey['coordination']> => {
   if (!coordination.known) return coordination
   const [view, zk] = [coordination.value, context.ports.coordination]
-  if (view?.kind !== 'zookeeper' || zk === null || zookeeper?.registrations.known !== true) return coordination
-  if (!view.controller.known) return known({ ...view, stallUnread: view.controller.why }, coordination.by)
+  if (view.kind !== 'zookeeper' || zk === null || zookeeper?.registrations.known !== true) return coordination
+  const withUnread = ({ why }: UnknownValue) => known({ ...view, stallUnread: why }, coordination.by)
+  if (!view.controller.known) return withUnread(view.controller)
   const controller = view.controller.value
   // During a migration to KRaft, or if ZooKeeper has lost topics (`forgot`), the checks do not apply.
-  const isUsual = isKnownFalse(view.migrating) && view.forgot === undefined
-  if (context.quick || controller === null || !isUsual || !metadata.known || !brokers.known) return coordination
+  const isUnusual = isKnownTrue(view.migrating) || view.forgot !== undefined
+  if (context.quick || controller === null || isUnusual || !brokers.known) return coordination
+  if (!view.migrating.known) return withUnread(view.migrating)
+  // Without a broker that answers there is no Metadata, and no controller to judge.
+  const doesAnyAnswer = brokers.value.some(({ reachable }) => isKnownTrue(reachable))
+  if (!metadata.known) return doesAnyAnswer && metadata.code !== 'not-asked' ? withUnread(metadata) : coordination
 
   const registrations = zookeeper.registrations.value
   const stallProof = await readInWave(context, 'last', CONTROLLER_ZNODE, async (signal) => {
@@ -193,6 +198,6 @@ export const checkControllerActs = async (
     }
     return null
   })
-  if (!stallProof.known) return known({ ...view, stallUnread: stallProof.why }, coordination.by)
+  if (!stallProof.known) return withUnread(stallProof)
   return stallProof.value === null ? coordination : known({ ...view, stalled: stallProof.value }, coordination.by)
 }

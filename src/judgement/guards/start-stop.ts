@@ -441,6 +441,11 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
     ])
   if (!quorum.hasQuorum) return checkEmptyMajority(quorum, starting)
 
+  // A disk that kdr could not read may have the last copy of the data.
+  const mayHaveData = starting.find(({ disk }) => disk !== 'blank')
+  const emptyEnsemble = mayHaveData && checkEmptyEnsemble(now, quorum, mayHaveData.name)
+  if (emptyEnsemble) return emptyEnsemble
+
   const syncing = quorum.members.filter(
     ({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name),
   )

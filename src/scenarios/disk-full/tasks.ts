@@ -5,6 +5,7 @@
 import type { Decision, Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
+import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FailedBroker, identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -70,7 +71,10 @@ export const wireDiskFull = (options: RecoveryOptions, sources: ScenarioSources)
     checkSpace: freeSpace.step,
     ...watchNodes(watchedNodes, {
       checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),
-      stopBroker: stopFailedBroker({ ...brokerInputs, isRestartWanted: freeSpace.needsRestart }),
+      stopBroker: stopFailedBroker({
+        ...brokerInputs,
+        isRestartWanted: async (now, world) => known(await freeSpace.needsRestart(now, world), 'survey'),
+      }),
       waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
       inspectDisks: inspectBrokerDisks(brokerInputs),
       compareReplicasAndElect: compareReplicasAndElect(brokerInputs),

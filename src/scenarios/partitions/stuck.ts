@@ -14,6 +14,7 @@ import {
   listDeadCleaners,
   listUncleanableReplicas,
 } from '../../judgement/plans/stalled-replicas.ts'
+import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
 import { adviseOnUnknown } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -68,8 +69,11 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
   const [unclear] = listHangingTransactions(now.transactions.value)
   if (unclear !== undefined) return describeUnclear(unclear)
   if (ifNeeded) return { target: { brokers, because: 'no partition is stuck any more, so kdr only verifies' } }
-  return {
-    blocked: 'no partition is stuck: there is nothing to recover',
-    nothingToRecover: true,
-  }
+  // Without its node, kdr has not looked for a stopped cleaner in the log of a broker.
+  return (
+    findUnreadBrokerNode(now, listAllBrokerIds(now), () => []) ?? {
+      blocked: 'no partition is stuck: there is nothing to recover',
+      nothingToRecover: true,
+    }
+  )
 }

@@ -1,6 +1,7 @@
 // Builds the tasks that recover one broker, which steps.ts arranges into numbered steps. A task is a single check or
 // change. The first one finds out which broker has failed, and the others read its result.
 import { needsRestartWhileServing } from '../../judgement/brokers/status.ts'
+import { type Known, known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
@@ -30,11 +31,10 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
 
   // Decides whether to restart a broker that was serving when the run began. kdr does so if the operator asked for
   // that, or if the broker still has a fault that a restart cures.
-  const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<boolean> => {
+  const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<Known<boolean>> => {
     const { broker, healthy } = failed.value()
-    if (!healthy) return false
-    if (!options.ifNeeded || needsRestartWhileServing(now, broker)) return true
-    return options.ifStalled === true && hasStalledReplica(world, broker)
+    const isWanted = healthy && (!options.ifNeeded || needsRestartWhileServing(now, broker))
+    return healthy && !isWanted && options.ifStalled ? hasStalledReplica(world, broker) : known(isWanted, 'survey')
   }
 
   return {

@@ -3,6 +3,7 @@
 //
 // A survey is one reading of the cluster's state.
 import { createFollowerStallCheck } from '../../judgement/plans/link-progress.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
@@ -12,7 +13,7 @@ import { surveyUntil } from '../polling.ts'
 const WATCH_MS = seconds(45)
 
 /** Whether a replica of the broker stays out of sync, and copies nothing, while kdr watches it. */
-export const hasStalledReplica = async (world: ReadWorld, broker: number): Promise<boolean> => {
+export const hasStalledReplica = async (world: ReadWorld, broker: number): Promise<Known<boolean>> => {
   const checkStall = createFollowerStallCheck(broker)
   let isStalled = false
   const isDecided = (now: Survey): boolean => {
@@ -20,11 +21,11 @@ export const hasStalledReplica = async (world: ReadWorld, broker: number): Promi
     return isStalled || (now.lagging.known && now.lagging.value.every((each) => each.broker !== broker))
   }
 
-  await surveyUntil(world, isDecided, {
+  const { lagging } = await surveyUntil(world, isDecided, {
     aspects: [...STANDARD_ASPECTS, 'lagging', 'stalls'],
     every: seconds(3),
     timeout: WATCH_MS,
     onWait: () => world.reportProgress({ detail: `watching whether the replicas on broker ${broker} make progress` }),
   })
-  return isStalled
+  return mapKnown(lagging, () => isStalled)
 }

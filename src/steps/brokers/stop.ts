@@ -23,7 +23,7 @@ import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
-import { isKnownFalse, isKnownTrue, known, mayStillCome } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, type Known, known, mayStillCome } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -93,7 +93,7 @@ interface BrokerStopInputs extends BrokerStartInputs {
    * Whether to restart the broker even though it works; by default, kdr leaves it running. This is called again after
    * the operator has approved the stop.
    */
-  readonly isRestartWanted?: (now: Survey, world: ReadWorld) => boolean | Promise<boolean>
+  readonly isRestartWanted?: (now: Survey, world: ReadWorld) => Promise<Known<boolean>>
 }
 
 /**
@@ -125,9 +125,9 @@ const createWakeUpWait = () => {
 }
 
 /** Names a fact that could have shown why a serving broker needs a restart. The verification looks for it again. */
-const findUnreadFault = (now: Survey, id: number) => {
+const findUnreadFault = (now: Survey, id: number, isWanted: Known<boolean> | undefined) => {
   const broker = findBrokerById(now, id)
-  const facts = [broker?.advertised, broker?.logDirs, now.partitions, now.lagging]
+  const facts = [broker?.advertised, broker?.logDirs, now.partitions, isWanted]
   return findUnread(`whether broker ${id} needs a restart, and leaves it running`, compact(facts).filter(mayStillCome))
 }
 
@@ -167,11 +167,13 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       isLogUnread = observed.state === 'running' && status !== 'up' && !observed.node.signals.known
       history.relapse ||= history.serving && status === 'hung'
       history.serving ||= status === 'up'
+      const isServing = status === 'up' && failure.kind !== 'flapping'
+      const isWanted = isServing ? await isRestartWanted?.(now, world) : undefined
       // A broker that serves may only be between two pauses, so kdr watches it before it leaves it running.
-      if (status === 'up' && failure.kind !== 'flapping' && !(await isRestartWanted?.(now, world))) {
+      if (isServing && !(isWanted && isKnownTrue(isWanted))) {
         if (!(await watchForRelapse(world, { broker, member: name, uid: observed.uid, hasFailed: !healthy })))
           return nothingUnless(
-            findUnreadFault(now, broker),
+            findUnreadFault(now, broker, isWanted),
             `kdr leaves it running, because it serves again: ${because}`,
           )
         history.relapse = true

@@ -48,8 +48,18 @@ import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
+import type { UnreadFact } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { isKnownAs, type Known, known, unknown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import {
+  isKnownAs,
+  type Known,
+  known,
+  listKnownValues,
+  unknown,
+  unknownAfter,
+  valueForDisplay,
+  valueOrSafeChoice,
+} from '../../model/known.ts'
 import type { ClusterNode, LogSignal } from '../../model/node.ts'
 import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -141,11 +151,14 @@ const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: File
   readFiles(clock, (signal) => platform.dataFiles(inputs.member(), listPathsToCheck(now, inputs), signal))
 
 /** Returns the known error patterns in the node's log, or none if it cannot be read. The files are checked anyway. */
-const readSignals = async ({ clock, platform }: ReadWorld, member: string, previous: boolean) =>
-  parseLogSignals(
-    await callWithin(clock, seconds(15), (signal) =>
-      platform.logs(member, { tail: LOG_TAIL_LINES, previous }, signal),
-    ).catch(() => []),
+const readSignals = (
+  { clock, platform }: ReadWorld,
+  member: string,
+  previous: boolean,
+): Promise<Known<readonly LogSignal[]>> =>
+  callWithin(clock, seconds(15), (signal) => platform.logs(member, { tail: LOG_TAIL_LINES, previous }, signal)).then(
+    (lines) => known(parseLogSignals(lines), `log of ${member}`),
+    (error) => unknownAfter(error, `log of ${member}`),
   )
 
 /** Waits until the node's current process has ended, or serves. */
@@ -165,13 +178,15 @@ const findCrashLoop = async (
   world: ReadWorld,
   now: Survey,
   node: ClusterNode,
-): Promise<readonly LogSignal[] | null> => {
+): Promise<readonly LogSignal[] | UnreadFact | null> => {
   const { name, restartPolicy, restarts } = node
   if (restartPolicy === 'never' || isKnownAs(restarts, 0) || isServing(now, name)) return null
   // Read the logs of the current process and of the previous one.
   const logs = [await readSignals(world, name, false), await readSignals(world, name, true)]
-  const signals = logs.find((each) => findLoggedDamage(now, each) !== null)
-  if (signals === undefined || getNodeState(node) !== 'running') return signals ?? null
+  const signals = listKnownValues(logs).find((each) => findLoggedDamage(now, each) !== null)
+  // A platform need not keep the log of the previous process.
+  if (signals === undefined) return findUnread(`the log of ${name}`, [logs[0]])
+  if (getNodeState(node) !== 'running') return signals
   // The node is running again. Its files may have been repaired since the last exit, so see whether it exits again.
   const later = await waitForCrash(world, now, name)
   return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
@@ -197,12 +212,13 @@ const checkFiles = (context: FileRepairContext): Step =>
       const observed = observeNode(now, member)
       if (observed === null) return unknownNodeState(member)
 
+      // Without its log, the files of a stopped node are checked all the same.
       const signals =
         observed.state === 'stopped' || round === 'failed-dirs'
-          ? await readSignals(world, member, false)
+          ? valueOrSafeChoice(await readSignals(world, member, false), [])
           : await findCrashLoop(world, now, observed.node)
-      if (signals === null)
-        return nothingUnless(findUnread('the quorum', [now.coordination]), `${member} is ${observed.state}`)
+      if (signals === null || 'unknown' in signals)
+        return nothingUnless(signals ?? findUnread('the quorum', [now.coordination]), `${member} is ${observed.state}`)
 
       Object.assign(state, { signals, dirs: await readNodeFiles(world, now, context) })
       const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), signals)

@@ -144,6 +144,12 @@ const buildCleanupStop = (
         (measured.value().leftovers ?? 0) > 0 &&
         describeFullDisk(now, broker) !== null
       if (helps && mayStop(now, broker)) return { target: { broker, member: name } }
+      if (
+        measured.value().leftovers === null &&
+        node.restartPolicy !== 'always' &&
+        describeFullDisk(now, broker) !== null
+      )
+        return { unknown: 'kdr could not see what it could delete', mayContinue: true, isFinal: true }
       const unread =
         findUnreadDiskSpace(now, broker) ?? findUnread('its log directories', [findBrokerById(now, broker)?.logDirs])
       return nothingUnless(unread, 'it would make no room')

@@ -7,7 +7,7 @@
 // log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
-import { act, type Decision, doneWith, type Guard, type Step } from '../../engine/step.ts'
+import { act, type Decision, doneWith, type Guard, nothingUnless, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -28,9 +28,10 @@ import {
   listDeadCleaners,
   type ReplicaStall,
 } from '../../judgement/plans/stalled-replicas.ts'
+import { findUnreadLog } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
@@ -189,7 +190,11 @@ export const restartDeadCleaners = (): Step =>
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       // `instead` is the advice for a cleaner that a restart cannot repair. It is null if a restart may help.
       const dead = listDeadCleaners(now).filter(({ instead }) => instead === null)
-      if (dead.length === 0) return { nothing: 'no log shows a cleaner that a new start could help' }
+      if (dead.length === 0)
+        return nothingUnless(
+          findUnreadLog(now, listAllBrokerIds(now)),
+          'no log shows a cleaner that a new start could help',
+        )
       return { target: { brokers: dead.map(({ broker }) => broker), because: describeFindings(dead) } }
     },
     preview: ({ brokers, because }, commands) => ({
@@ -451,7 +456,14 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
 
       const checkDeletion = createDeletionCheck(now)
       const refetches = planned.filter((each) => checkDeletion(each).hasCause)
-      if (refetches.length === 0) return { nothing: 'no log shows a cause within these replicas any more' }
+      if (refetches.length === 0)
+        return nothingUnless(
+          findUnreadLog(
+            now,
+            planned.flatMap(({ brokers }) => brokers),
+          ),
+          'no log shows a cause within these replicas any more',
+        )
 
       const unmoved = await listUnmoved(
         world,

@@ -238,6 +238,8 @@ export interface RawProduceResult extends TopicPartition {
   readonly error: string | null
   readonly message: string | null
   readonly baseOffset: bigint
+  /** Set if a quota is exceeded: for how long the broker reads no further request (throttle_time_ms). */
+  readonly throttle?: Millis
 }
 
 /**

@@ -25,13 +25,14 @@ import type {
   RawProduceResult,
 } from '../../ports/kafka-backup.ts'
 import { MIB, type Millis } from '../../units.ts'
+import { LOAD_STALL_NOTICE_MS } from './broker-pace.ts'
 import {
   BrokerLane,
+  describeSlowBrokers,
   describeStalledBrokers,
   findLoadStallError,
   LEASE_WAIT_MESSAGE,
   LEASE_WAIT_TIMEOUT_MS,
-  LOAD_STALL_NOTICE_MS,
   leaseTimeoutError,
   type PartitionSender,
   type PartitionToLoad,
@@ -46,8 +47,8 @@ export interface RecordLoadOptions {
   readonly bytesPerSecond: number | null
   /** Reports the records and bytes acknowledged since the last call. */
   readonly progress: (records: number, bytes: number) => void
-  /** Reports every 2 s which broker and partition kdr is waiting for, or null if none. */
-  readonly waiting: (message: string | null) => void
+  /** Reports every 2 s which broker and partition kdr is waiting for, and why the others are slow. Null means none. */
+  readonly waiting: (stalled: string | null, slow: string | null) => void
   /** After this signal, kdr starts no new request. */
   readonly stopping: AbortSignal
   /** Returns whether a worker of a sharded load may write now. Throws if it has lost its shard. */
@@ -168,6 +169,7 @@ class RecordLoader {
       const blockedFor = this.#leaseInvalidSince === null ? 0 : now - this.#leaseInvalidSince
       this.#options.waiting(
         blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now),
+        describeSlowBrokers(this.#lanes, now),
       )
       const error = blockedFor > LEASE_WAIT_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
       if (error !== null) this.#fail(error)
@@ -276,7 +278,8 @@ class RecordLoader {
   #request(lane: BrokerLane, senders: readonly PartitionSender[], bytes: number): void {
     const batches = senders.map((sender) => sender.next())
     const aborting = this.#inFlightAbort.signal
-    lane.inFlight.set(senders, this.#ports.clock.monotonic())
+    const request = { sentAt: this.#ports.clock.monotonic(), bytes }
+    lane.inFlight.set(senders, request)
     this.#inFlight += 1
     this.#inFlightBytes += bytes
     for (const sender of senders) this.#load(lane, sender)
@@ -293,6 +296,7 @@ class RecordLoader {
         const now = this.#ports.clock.monotonic()
         const byName = new Map(answers.map((answer) => [formatPartition(answer), answer]))
         let records = 0
+        let storedBytes = 0
         for (const [at, sender] of senders.entries()) {
           const { batch } = batches[at] as RawProduceBatch
           const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
@@ -302,11 +306,14 @@ class RecordLoader {
             this.#cancelTopicOrThrow(sender.topic, error)
             continue
           }
-          if (answer.error !== null) sender.notBefore = now + RETRY_DELAY_MS
+          if (answer.error === null) storedBytes += batch.length
+          else sender.notBefore = now + RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }
 
-        this.#options.progress(records, bytes)
+        const throttle = answers.reduce((longest, answer) => Math.max(longest, answer.throttle ?? 0), 0)
+        if (storedBytes > 0 || throttle > 0) lane.pace.recordAnswer(request, throttle, now)
+        this.#options.progress(records, storedBytes)
       })
       .catch((error) => this.#fail(error))
       .finally(() => {

@@ -5,6 +5,7 @@
 // A load is the part of a restore that writes the records. Each sender takes its batches from a feed, which reads them
 // from the backup (see batch-feed.ts).
 
+import { compact, joinTruncatedBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
@@ -14,6 +15,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
 import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
 import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
+import { BrokerPace, LOAD_STALL_NOTICE_MS, type SentRequest } from './broker-pace.ts'
 import { adviseOnForeignRecords } from './options.ts'
 
 /**
@@ -249,8 +251,9 @@ const MIN_PIPELINED_BYTES = MIB
 /** The partitions that one broker leads, and the requests in flight to it. */
 export class BrokerLane {
   readonly leader: number
-  /** When each open request was sent. */
-  readonly inFlight = new Map<readonly PartitionSender[], Millis>()
+  /** The open requests, oldest first. */
+  readonly inFlight = new Map<readonly PartitionSender[], SentRequest>()
+  readonly pace = new BrokerPace()
   /** Open partitions, each with its memory. */
   readonly open = new Map<PartitionSender, number>()
   readonly #partitions: readonly PartitionToLoad[]
@@ -337,9 +340,6 @@ export class BrokerLane {
  */
 export const LOAD_STALL_TIMEOUT_MS: Millis = minutes(5)
 
-/** kdr names a broker that has stored nothing for this time. */
-export const LOAD_STALL_NOTICE_MS: Millis = 4000
-
 /**
  * How long a process that shares a restore with others waits to renew its permission to write (its lease, see
  * shard-lease.ts). It renews the lease through the backup store, so this must outlast an outage of the store.
@@ -380,10 +380,9 @@ export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): K
  * Returns the brokers that have stored nothing for a while, each with a partition and the last error, or null if none.
  */
 export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number): string | null => {
-  const descriptions = lanes.flatMap(({ leader, open, inFlight }) => {
-    const unanswered = new Set(
-      [...inFlight].flatMap(([senders, since]) => (now - since >= LOAD_STALL_NOTICE_MS ? senders : [])),
-    )
+  const descriptions = lanes.flatMap(({ leader, open, inFlight, pace }) => {
+    const [oldest] = inFlight.values()
+    const unanswered = new Set(oldest !== undefined && pace.isOverdue(oldest, now) ? [...inFlight.keys()].flat() : [])
     const stuck = [...open.keys()].filter(
       (sender) =>
         unanswered.has(sender) || (sender.stuckSince !== null && now - sender.stuckSince >= LOAD_STALL_NOTICE_MS),
@@ -394,4 +393,25 @@ export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number
     return [`${subject}${stuck.length === 1 ? '' : ` and ${stuck.length - 1} more`} (${first.lastError})`]
   })
   return descriptions.length === 0 ? null : descriptions.join('; ')
+}
+
+const formatLeaders = (lanes: readonly BrokerLane[]): string => {
+  if (lanes.some(({ leader }) => leader < 0)) return 'the brokers'
+  const sorted = [...lanes].sort((a, b) => a.leader - b.leader)
+  return `${lanes.length === 1 ? 'broker' : 'brokers'} ${joinTruncatedBy(sorted, ({ leader }) => String(leader))}`
+}
+
+/** Returns why a load is slow although it has not stalled, or null if the brokers answer promptly. */
+export const describeSlowBrokers = (lanes: readonly BrokerLane[], now: Millis): string | null => {
+  const throttled = lanes.filter(({ pace, finished }) => !finished && pace.isThrottled(now))
+  const slow = lanes.filter(({ pace, inFlight }) => {
+    const [oldest] = inFlight.values()
+    if (oldest === undefined || pace.isThrottled(now)) return false
+    return now - oldest.sentAt >= LOAD_STALL_NOTICE_MS && !pace.isOverdue(oldest, now)
+  })
+  const reasons = compact([
+    throttled.length > 0 && `throttled by a Kafka quota on ${formatLeaders(throttled)}`,
+    slow.length > 0 && `sending to ${formatLeaders(slow)}`,
+  ])
+  return reasons.length === 0 ? null : reasons.join(', ')
 }

@@ -62,35 +62,42 @@ export const buildLoadOptions = (
   { total, unit, others }: LoadProgressSpec,
 ) => {
   let waitingFor: string | null = null
+  let slowReason: string | null = null
   let reportedAt = 0
   let done = 0
   let bytes = 0
   const startedAt = world.clock.monotonic()
 
+  const reportRate = (): void => {
+    const elapsedSeconds = Math.max(1, world.clock.monotonic() - startedAt) / 1000
+    const parts = compact([
+      bytes > 0 ? `${formatBytes(bytes / elapsedSeconds)}/s` : 'nothing stored yet',
+      slowReason,
+      waitingFor !== null && `waiting for ${waitingFor}`,
+      others?.(),
+    ])
+    world.reportProgress({ detail: joinAdvice(parts, ', '), measure: { done, total, unit } })
+  }
+
   return {
     bytesPerSecond,
     stopping: world.interruptSignal,
-    progress: (records: number, sent: number) => {
+    progress: (records: number, stored: number) => {
       done += records
-      bytes += sent
-      const elapsedSeconds = Math.max(1, world.clock.monotonic() - startedAt) / 1000
-      const detail = joinAdvice(
-        compact([
-          `${formatBytes(bytes / elapsedSeconds)}/s`,
-          waitingFor !== null && `waiting for ${waitingFor}`,
-          others?.(),
-        ]),
-        ', ',
-      )
-      world.reportProgress({ detail, measure: { done, total, unit } })
+      bytes += stored
+      reportRate()
     },
-    waiting: (text: string | null) => {
+    waiting: (stalled: string | null, slow: string | null) => {
       const time = world.clock.monotonic()
-      const isDue = text !== null && (text !== waitingFor || time - reportedAt >= WAIT_REPORT_INTERVAL_MS)
-      waitingFor = text
+      const text = stalled ?? slow
+      const isDue =
+        text !== null && (text !== (waitingFor ?? slowReason) || time - reportedAt >= WAIT_REPORT_INTERVAL_MS)
+      waitingFor = stalled
+      slowReason = slow
       if (!isDue) return
       reportedAt = time
-      world.reportProgress({ detail: `waiting for ${text}` })
+      if (stalled === null) reportRate()
+      else world.reportProgress({ detail: `waiting for ${stalled}` })
     },
   }
 }

@@ -172,7 +172,8 @@ export class RawProducer {
       release()
       link.throttle(answers.throttle)
       const answerByPartition = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))
-      return rows.map((row) => this.#toResult(row, answerByPartition.get(formatPartition(row))))
+      const results = rows.map((row) => this.#toResult(row, answerByPartition.get(formatPartition(row))))
+      return answers.throttle > 0 ? results.map((result) => ({ ...result, throttle: answers.throttle })) : results
     } catch (error) {
       this.#leaders.forgetEndpoint(endpoint)
       // Destroy the link: its socket may still be sending the caller's buffers, which the caller is now free to reuse.

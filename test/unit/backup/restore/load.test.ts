@@ -12,8 +12,10 @@ import type { RestoreArchive } from '../../../../src/backup/restore/options.ts'
 import type { PartitionToLoad } from '../../../../src/backup/restore/sender.ts'
 import type { StoredPartition } from '../../../../src/backup/restore/stored-partitions.ts'
 import { KdrError } from '../../../../src/errors.ts'
+import { spellCommands } from '../../../../src/model/advice.ts'
 import { encodeBatches } from '../../../../src/model/batches/records.ts'
 import type { KafkaRestoreWriter, RawProduceBatch } from '../../../../src/ports/kafka-backup.ts'
+import { buildLoadOptions, type LoadWorld } from '../../../../src/steps/restore/loader.ts'
 import { minutes, seconds } from '../../../../src/units.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createSimulation, type Simulation } from '../../../simulated/simulation.ts'
@@ -189,6 +191,60 @@ describe('restoring a partition with many batches', () => {
     const { most } = await load(simulation, [streaming(40, 140_000)])
     expect(most).toBe(5)
     expect(await endsOf(simulation, 1)).toEqual([40n])
+  })
+
+  /** Loads through one connection whose n-th request behaves as `link` says, and returns the progress lines. */
+  const watchLoad = async (link: (request: number) => { takes: number; throttle?: number }) => {
+    const { clock, write } = open(1)
+    let [requests, freeAt] = [0, 0]
+    const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, signal) => {
+      requests += 1
+      const { takes, throttle = 0 } = link(requests)
+      const answeredAt = Math.max(freeAt, clock.monotonic()) + takes
+      freeAt = answeredAt + throttle
+      await clock.sleep(answeredAt - clock.monotonic(), signal)
+      return (await write.restore.produceRaw(rows, signal)).map((result) => ({ ...result, throttle }))
+    }
+    const start = clock.monotonic()
+    const lines: { at: number; text: string }[] = []
+    const reportProgress: LoadWorld['reportProgress'] = ({ detail }) =>
+      void lines.push({ at: clock.monotonic() - start, text: spellCommands(detail) })
+    const world = { clock, reportProgress, interruptSignal: NO_ABORT } as unknown as LoadWorld
+    const options = buildLoadOptions(world, null, { total: 8, unit: 'records' })
+    await loadPartitions(
+      [streaming(8, 900_000)],
+      { clock, restore: { ...write.restore, produceRaw } },
+      options,
+      NO_ABORT,
+    )
+    return {
+      text: lines.map(({ text }) => text).join('\n'),
+      silence: lines.find(({ text }) => text.includes('no answer')),
+    }
+  }
+
+  it('shows the rate of a slow link, and no missing answer', async () => {
+    const { text, silence } = await watchLoad(() => ({ takes: seconds(9) }))
+    expect(silence).toBeUndefined()
+    expect(text).toMatch(/^9\d(\.\d)? \w+\/s, sending to broker 1$/m)
+  })
+
+  it('names the quota while a broker throttles', async () => {
+    const { text, silence } = await watchLoad(() => ({ takes: 100, throttle: seconds(50) }))
+    expect(silence).toBeUndefined()
+    expect(text).toContain('/s, throttled by a Kafka quota on broker 1')
+  })
+
+  it.each([
+    ['after quick answers', 0],
+    ['after its throttling has ended', seconds(50)],
+  ])('names a broker that falls silent %s', async (_, throttle) => {
+    const { silence } = await watchLoad((request) =>
+      request === 2 ? { takes: seconds(25) } : { takes: 100, throttle },
+    )
+    expect(silence?.text).toBe('waiting for broker 1, which led orders-0 (no answer)')
+    expect(silence?.at).toBeGreaterThan(throttle)
+    expect(silence?.at).toBeLessThan(throttle + seconds(8))
   })
 
   it('respects the rate limit', async () => {

@@ -1,5 +1,5 @@
 // Fetches from one partition, within the memory limit and the rate limit that all partitions share. The next fetch runs
-// while kdr processes the last one. Retries for a while if the partition has no leader.
+// while kdr processes the last one. A failed fetch is retried: see fetch-retries.ts.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -10,6 +10,7 @@ import type { KafkaBackupReader, RawFetchResult } from '../../ports/kafka-backup
 import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import { KIB, type Millis } from '../../units.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
+import type { FetchRetryBudget } from './fetch-retries.ts'
 import { type BackupEventListener, type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import type { FetchMemoryHold } from './segments.ts'
 
@@ -207,12 +208,7 @@ export interface FetchContext {
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
   readonly sizeEstimator: FetchSizeEstimator
-  /**
-   * The time that is left for retries. All partitions share it, so that a broker that stays down does not delay
-   * thousands of them one by one. Time before `spentUntil` is already counted, so partitions that wait together spend
-   * it only once.
-   */
-  readonly retryBudget: { left: Millis; spentUntil?: Millis }
+  readonly retryBudget: FetchRetryBudget
   readonly report: BackupEventListener
   readonly rack: string | null
 }
@@ -256,7 +252,11 @@ const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: F
  * Fetches, and retries until the shared time for retries is used up. It then throws the last KdrError. The caller must
  * have released all its fetch memory, because this function waits for memory.
  */
-const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
+const fetchWithRetry = async (
+  context: FetchContext,
+  from: FetchPosition,
+  signal: AbortSignal,
+): Promise<FetchedBatches> => {
   const { clock, memory, retryBudget, report } = context
   const fetch = async (): Promise<FetchedBatches> => {
     const bytes = estimateFetchBytes(context, from)
@@ -264,16 +264,14 @@ const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: Abor
     return fetchOnce(context, from, bytes, signal)
   }
 
-  const began = clock.monotonic()
-  const shouldRetry = onKdrError(signal, ({ code }) => {
-    retryBudget.left -= clock.monotonic() - Math.max(began, retryBudget.spentUntil ?? began)
-    retryBudget.spentUntil = clock.monotonic()
-    return code !== CORRUPT_BATCH_CODE && retryBudget.left > 0
-  })
+  const attempts = retryBudget.begin()
+  const shouldRetry = onKdrError(signal, (error) => error.code !== CORRUPT_BATCH_CODE && attempts.spend(error))
   const onWait = firstTimeOnly((error: unknown) =>
     report({ type: 'note', text: `kdr cannot read offset ${from.offset} and tries again: ${errorMessage(error)}` }),
   )
-  return retry(clock, fetch, { when: shouldRetry, every: RETRY_DELAY_MS, signal, onWait })
+  const fetched = await retry(clock, fetch, { when: shouldRetry, every: RETRY_DELAY_MS, signal, onWait })
+  attempts.renew()
+  return fetched
 }
 
 /** Returns a fetcher that runs the next fetch while kdr works on the one before. */

@@ -7,7 +7,7 @@ import { limitHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
 import { MAX_BUFFERED_FETCH_BYTES } from '../../ports/kafka-backup.ts'
-import { MIB, seconds } from '../../units.ts'
+import { MIB } from '../../units.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows, PartitionBackupRows } from '../format/packed-rows.ts'
@@ -15,6 +15,7 @@ import { isRepartitionTopic } from '../topic-selection.ts'
 import type { ArchiveWriter } from '../write/write-archive.ts'
 import { GroupPositionCounter } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
+import { FetchRetryBudget } from './fetch-retries.ts'
 import { createFetchSizeEstimator, createRateLimiter, FetchMemoryLimiter } from './fetcher.ts'
 import { discardRecreatedTopics, markTruncatedPartitions, type RecordReadJob } from './log-changes.ts'
 import type { BackupContext, CreateBackupOptions } from './options.ts'
@@ -83,10 +84,6 @@ const readPartitions = async (
 }
 
 const MAX_FETCH_BYTES = 4 * MIB
-/**
- * The total time that the backup waits for partitions without a leader. It adds to the waits inside the Kafka client.
- */
-const LEADER_WAIT_BUDGET_MS = seconds(30)
 
 /**
  * Reads the records into the archive, and returns the partitions for the manifest. Afterwards it checks whether a topic
@@ -113,7 +110,7 @@ export const readRecordsIntoArchive = async (
     throttle: createRateLimiter(bytesPerSecond, { fetchBytes: MAX_FETCH_BYTES, parallel }, clock),
     memory: new FetchMemoryLimiter(MAX_BUFFERED_FETCH_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
-    retryBudget: { left: LEADER_WAIT_BUDGET_MS },
+    retryBudget: new FetchRetryBudget(clock),
     sink: {
       compression: createCompressionPolicy(compression),
       size: new SegmentSizePolicy(),

@@ -2,6 +2,7 @@
 // broker.
 import type { Duplex } from 'node:stream'
 import { compact, groupBy } from '../../../collections.ts'
+import type { ErrorCode } from '../../../error-codes.ts'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { adviseLongerTimeout, type Message } from '../../../model/advice.ts'
 import { connectTls, explainTlsError, NEEDS_TLS, type TlsSettings } from '../../system/tls.ts'
@@ -82,12 +83,13 @@ export const noBrokerAnsweredError = (failures: readonly EndpointFailure[], prob
   const why = failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)
   // A problem with the exit `usage` makes connecting impossible, so the failures of the endpoints add nothing.
   const parts = compact([problem?.message, problem?.exit !== 'usage' && `no broker answered: ${why}`])
-  const isSlow = failures.some(({ error }) => hasCode(error, 'broker-silent'))
+  const findFailure = (...codes: ErrorCode[]) => failures.find(({ error }) => hasCode(error, ...codes))?.error
+  const isSlow = findFailure('broker-silent') !== undefined
   return new KdrError(parts.join('; '), {
     code: 'no-broker-answered',
     hint: hint ?? (isSlow ? adviseLongerTimeout() : UNREACHABLE_HINT),
-    // The cause lets a caller tell a refused login from an outage.
-    cause: failures.find(({ error }) => hasCode(error, 'authentication-failed'))?.error,
+    // The cause lets a caller tell a refused login and a silent network from brokers that are down.
+    cause: findFailure('authentication-failed') ?? findFailure('broker-silent', 'broker-unreachable'),
   })
 }
 

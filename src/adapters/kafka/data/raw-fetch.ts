@@ -90,6 +90,7 @@ interface TransientFetchFailure {
   readonly why: string
   /** Kafka's name of the error; null if no broker has answered. */
   readonly error: string | null
+  readonly cause?: unknown
 }
 
 /** The result of one fetch. `again` means that there was neither an error nor data, and the fetch must be repeated. */
@@ -123,7 +124,7 @@ export class RawFetcher {
 
   /**
    * Fetches a partition's batches from `offset` on, and retries transient failures. Throws `no-leader` or
-   * `offset-unreadable`, which name the broker and the partition.
+   * `offset-unreadable`, which name the broker and the partition. Their `cause` is the connection's error, if any.
    */
   async fetch(
     topicPartition: TopicPartition,
@@ -157,6 +158,7 @@ export class RawFetcher {
     const text = firstReason === lastAttempt.why ? firstReason : `${lastAttempt.why}; before that, ${firstReason}`
     throw new KdrError(`${formatPartition(topicPartition)}: ${text}`, {
       code: lastAttempt.error === READ_FAILED_ERROR ? UNREADABLE_OFFSET_CODE : 'no-leader',
+      cause: lastAttempt.cause,
       hint: advise`Check its brokers: ${kdrNext('diagnose')}`,
     })
   }
@@ -185,7 +187,7 @@ export class RawFetcher {
     signal: AbortSignal,
   ): Promise<FetchAttempt> {
     const leader = await this.#leaders.find(topicPartition, signal)
-    if ('why' in leader) return transientFailure(leader.why, leader.why)
+    if ('why' in leader) return { ...leader, error: leader.why }
 
     const rackChoice = rack === null ? null : this.#getFollower(topicPartition)
     const endpoint = rackChoice?.endpoint ?? leader.endpoint
@@ -225,7 +227,7 @@ export class RawFetcher {
       this.#forgetLeader(topicPartition, rackChoice !== null)
       this.#leaders.forgetEndpoint(endpoint)
       if (hasCode(error, ...FATAL_ERROR_CODES)) throw error
-      return transientFailure(`${brokerLabel}: ${errorMessage(error)}`)
+      return { why: `${brokerLabel}: ${errorMessage(error)}`, error: null, cause: error }
     }
   }
 

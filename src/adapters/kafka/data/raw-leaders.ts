@@ -13,10 +13,16 @@ export interface RawLeader {
   readonly leaderEpoch: number
 }
 
-export type RawLeaderLookup = RawLeader | { readonly why: string }
+interface MissingLeader {
+  readonly why: string
+  /** The error of the Metadata request, if that has failed. */
+  readonly cause?: unknown
+}
 
-/** The leader of each partition by its number, or a string that says why the whole topic could not be read. */
-type RawTopicLookup = ReadonlyMap<number, RawLeaderLookup> | string
+export type RawLeaderLookup = RawLeader | MissingLeader
+
+/** The leader of each partition by its number, or why the whole topic could not be read. */
+type RawTopicLookup = ReadonlyMap<number, RawLeaderLookup> | MissingLeader
 
 /** A Metadata request that collects topics until it is sent. */
 interface PendingLeaderRequest {
@@ -65,8 +71,8 @@ export class RawLeaderCache {
     if (cached !== undefined) return cached
     const topicLookup = await this.#lookUpTopic(topicPartition.topic, signal)
     signal.throwIfAborted()
-    return typeof topicLookup === 'string'
-      ? { why: topicLookup }
+    return 'why' in topicLookup
+      ? topicLookup
       : (topicLookup.get(topicPartition.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
   }
 
@@ -79,8 +85,8 @@ export class RawLeaderCache {
     topics.push(topic)
     const lookup = answer
       .then(
-        (lookups) => this.#cache(topic, lookups.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
-        errorMessage,
+        (lookups) => this.#cache(topic, lookups.get(topic) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) }),
+        (cause: unknown) => ({ why: errorMessage(cause), cause }),
       )
       .finally(() => this.#lookups.delete(topic))
     this.#lookups.set(topic, lookup)
@@ -98,7 +104,7 @@ export class RawLeaderCache {
   }
 
   #cache(topic: string, topicLookup: RawTopicLookup): RawTopicLookup {
-    if (typeof topicLookup !== 'string')
+    if (!('why' in topicLookup))
       this.#leaders.set(
         topic,
         new Map([...topicLookup].flatMap(([partition, leader]) => ('endpoint' in leader ? [[partition, leader]] : []))),
@@ -114,7 +120,7 @@ export class RawLeaderCache {
       answer.topics.map(({ name, error, partitions }) => [
         name,
         partitions.length === 0
-          ? getKafkaErrorName(error || UNKNOWN_TOPIC_OR_PARTITION)
+          ? { why: getKafkaErrorName(error || UNKNOWN_TOPIC_OR_PARTITION) }
           : toLeaderLookups(partitions, brokers),
       ]),
     )

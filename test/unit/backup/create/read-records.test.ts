@@ -9,6 +9,7 @@ import {
 } from '../../../../src/adapters/simulated/clock.ts'
 import { GroupPositionCounter } from '../../../../src/backup/create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
+import { FetchRetryBudget } from '../../../../src/backup/create/fetch-retries.ts'
 import { createRateLimiter, FetchMemoryLimiter, FetchSizeEstimator } from '../../../../src/backup/create/fetcher.ts'
 import type { BackupEvent } from '../../../../src/backup/create/options.ts'
 import { createProgressTracker } from '../../../../src/backup/create/progress.ts'
@@ -83,7 +84,7 @@ const read = async (
     throttle: createRateLimiter(null, { fetchBytes: maxBytes, parallel: 1 }, clock),
     memory: new FetchMemoryLimiter(64 << 20),
     sizeEstimator: new FetchSizeEstimator(),
-    retryBudget: { left: 3000 },
+    retryBudget: new FetchRetryBudget(clock),
     sink: {
       compression: createCompressionPolicy('none'),
       size: new SegmentSizePolicy(),
@@ -451,6 +452,43 @@ describe('backing up a partition that is partly unreadable', () => {
     const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 1, { value }), makeBatch(1, 2, { value })))
     expect(offsets).toEqual([0])
     expect(backup.gaps).toEqual([{ from: '1', to: '2', why: 't-0 has no leader' }])
+  })
+
+  const noLeader = (code?: KdrError['code']) =>
+    new KdrError('t-0 cannot be read', { code: 'no-leader', cause: code && new KdrError(code, { code }) })
+
+  it.each([
+    ['elections of 20 s', noLeader(), 20_000],
+    ['silences of 4 min', noLeader('broker-silent'), 240_000],
+  ])('outlasts several %s with progress between them', async (_, error, lasts) => {
+    const firstAsked = new Map<bigint, number>()
+    cluster.onFetch = (__, offset) => {
+      const since = firstAsked.get(offset) ?? clock.monotonic()
+      firstAsked.set(offset, since)
+      if (clock.monotonic() - since < lasts) throw error
+    }
+    const { offsets } = await read(makeFakePartition(...range(0, 4).map((at) => makeBatch(at, at + 1))), {
+      maxBytes: 1,
+    })
+    expect(offsets).toEqual(range(0, 4))
+  })
+
+  it.each([
+    ['a silent broker', 300, noLeader('broker-silent')],
+    ['a broker that is down', 30, noLeader('broker-refused')],
+    ['a partition without a leader', 30, noLeader()],
+    ['an unreadable segment', 30, new KdrError('unreadable', { code: UNREADABLE_OFFSET_CODE })],
+  ])('gives up %s after %i s, and does not wait again for the next partition', async (_, limit, error) => {
+    const budget = new FetchRetryBudget(clock)
+    const attempts = budget.begin()
+    let waited = 0
+    for (; attempts.spend(error); waited += 1) {
+      await clock.sleep(1000)
+      // A fetch from a healthy broker.
+      budget.begin().renew()
+    }
+    expect(waited).toBe(limit)
+    expect(budget.begin().spend(error)).toBe(false)
   })
 
   it('reports no gap if a leader returns in time', async () => {

@@ -511,6 +511,10 @@ export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
   readonly registered?: () => Promise<boolean>
   /** Called with a description of what the platform is waiting for. It throws if the run should stop. */
   readonly report?: (detail: string) => void
+  /** How long a wait outlasts a platform that does not answer, or an image that cannot be pulled. Omitted: not at all. */
+  readonly stallTimeout?: Millis
+  /** Called before the rebuild goes on after a wait. It throws if the run may no longer change the cluster. */
+  readonly confirmLock?: () => Promise<void>
   /** The id of the run, for the marks that it leaves. */
   readonly run?: string
 }

@@ -22,7 +22,6 @@ import { formatClientKubectl } from '../kubectl-commands.ts'
 import { findApiResource, type KubeManifest, toWorkloadRef } from '../objects.ts'
 import type { PodInspector } from '../read/inspector.ts'
 import { readPodNodes } from '../read/nodes.ts'
-import { findPodStartFailure } from '../read/pods.ts'
 import { isStatefulSetClaim, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
 import { listResourcePage, listResources } from '../resources.ts'
 import { scaleAndAnnotate } from './applications.ts'
@@ -42,6 +41,7 @@ import {
   REBUILD_ANNOTATION,
   type StatefulSetScale,
 } from './statefulsets.ts'
+import { createPodStartCheck, pollThroughOutages, type RebuildWait } from './waits.ts'
 
 /** The phases of a volume without a claim. Failed means that Kubernetes could not delete it after its claim. */
 const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
@@ -188,9 +188,6 @@ const writeRebuildMark = (
   return scaleAndAnnotate(client, toWorkloadRef('StatefulSet', statefulSet), change, signal)
 }
 
-const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean =>
-  (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
-
 /** Adds new claims to the marks: StatefulSets create their claims one after another, while pods become ready. */
 const updateRebuildMarks = async (
   client: KubeClient,
@@ -202,34 +199,41 @@ const updateRebuildMarks = async (
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal)
 }
 
+const removeRebuildMarks = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<true> => {
+  for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
+    await writeRebuildMark(client, statefulSet, null, signal)
+  return true
+}
+
+const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean =>
+  (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
+
 /**
  * Waits until every pod is ready in the StatefulSets that `predicate` selects. Throws `image-missing`, `start-failed`.
  */
-const waitForStatefulSets = async (
+export const waitForStatefulSets = (
   { client, selectors }: KubeRebuildContext,
   predicate: (statefulSet: V1StatefulSet) => boolean,
-  registered: DeployRequest['registered'],
+  request: RebuildWait & Pick<DeployRequest, 'registered'>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const areReady = async (): Promise<boolean> => {
-    const statefulSets = await listClusterStatefulSets(client, selectors, signal)
-    await updateRebuildMarks(client, statefulSets, signal)
+  const checkPodStarts = createPodStartCheck(client, request)
+  const areReady = async (attempt: AbortSignal): Promise<boolean> => {
+    const statefulSets = await listClusterStatefulSets(client, selectors, attempt)
+    await updateRebuildMarks(client, statefulSets, attempt)
     const unready = statefulSets.filter((statefulSet) => predicate(statefulSet) && !isStatefulSetReady(statefulSet))
     if (unready.length === 0) return true
 
-    const { items } = await listResourcePage(client, 'pods', signal)
+    const { items } = await listResourcePage(client, 'pods', attempt)
     const isUnready = ({ metadata }: V1Pod) =>
       unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
-    for (const pod of items.filter(isUnready)) {
-      const failure = await findPodStartFailure(client, pod, signal)
-      if (failure !== null) throw failure
-    }
-    // This call reports the progress, and throws if the run has to stop.
-    await registered?.()
+    const failedPull = await checkPodStarts(items.filter(isUnready), attempt)
+    // Both calls report the progress, and throw if the run has to stop.
+    if (failedPull === null) await request.registered?.()
+    else request.report?.(`waiting for Kubernetes to pull again: ${failedPull.message}`)
     return false
   }
-
-  await poll(systemClock, areReady, { until: Boolean, every: POLL_INTERVAL_MS, signal })
+  return pollThroughOutages(areReady, request, signal)
 }
 
 /** Applies a manifest. A StatefulSet of the cluster gets its rebuild mark in the same write that starts its pods. */
@@ -323,9 +327,10 @@ export const deployKubeCluster = async (
   context: KubeRebuildContext,
   inspector: PodInspector,
   files: readonly string[],
-  { digest, lost = [], registered, report }: DeployRequest,
+  request: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
+  const { digest, lost = [], registered, report } = request
   const { client, selectors } = context
   const plan = await planKubeRebuild(context, files, signal)
   if (plan.digest !== digest)
@@ -348,14 +353,13 @@ export const deployKubeCluster = async (
 
   const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
   await applyAndScale(context, first, signal)
-  await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), registered, signal)
+  await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), request, signal)
 
   await applyAndScale(context, brokers, signal)
-  await waitForStatefulSets(context, () => true, registered, signal)
+  await waitForStatefulSets(context, () => true, request, signal)
 
   // `registered` asks Kafka whether every broker is registered. Only then is the rebuild finished.
   if (registered !== undefined)
     await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
-  for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
-    await writeRebuildMark(client, statefulSet, null, signal)
+  await pollThroughOutages((attempt) => removeRebuildMarks(context, attempt), request, signal)
 }

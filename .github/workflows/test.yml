@@ -1,4 +1,5 @@
-# The checks and the quick tests on each supported Node. `.ci/run` has the tiers that need labs.
+# The checks, the quick tests on each supported Node, and each further tier that needs no lab, all as parallel jobs.
+# `.ci/run` also has the tiers on Docker, Kubernetes and hosts.
 name: test
 
 on:
@@ -13,7 +14,22 @@ concurrency:
   group: ${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  # A tier that cannot run fails instead of being left out.
+  KDR_TIERS: all
+
 jobs:
+  check:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/set-up
+      - run: npm run check
+      - run: npm run check:shell
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -25,19 +41,44 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: ./.github/actions/set-up
         with:
-          node-version: ${{ matrix.node }}
-          cache: npm
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 17
-      - name: Install the programs that the tests use
-        run: |
-          sudo apt-get update -qq
-          sudo apt-get install -y -qq --no-install-recommends age jq kcat libkrb5-dev maven prometheus shellcheck zstd
-      - run: npm ci
-      - run: npm run check
-      - run: npm run check:shell
+          node: ${{ matrix.node }}
       - run: npm test
+
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      tiers: ${{ steps.list.outputs.tiers }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - name: List the tiers that need no lab
+        id: list
+        run: |
+          node --input-type=module >> "$GITHUB_OUTPUT" <<'END'
+          import { planTests } from './test/plan.mjs'
+          const { stages, background = [] } = planTests(['rest'])
+          const tiers = [stages, background].flat(3).filter(({ lab }) => lab === undefined)
+          console.log(`tiers=${JSON.stringify(tiers.map(({ name }) => name))}`)
+          END
+
+  tier:
+    needs: plan
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: ${{ fromJSON(needs.plan.outputs.tiers) }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/set-up
+      - run: npm run build
+      - run: node test/run.mjs "$TIER"
+        env:
+          TIER: ${{ matrix.tier }}

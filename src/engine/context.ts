@@ -26,6 +26,7 @@ import type { Clock } from '../ports/clock.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
+import { listCutOffSets } from './cut-off-sets.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
 import { type IncidentRun, LossLedger, openIncidentLog, toRehearsalIncidentLog } from './incident.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
@@ -439,6 +440,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      listCutOffSets: () => listCutOffSets(thisRun.lines),
       incident: openIncidentLog(journal, this.losses, thisRun, earlier),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)

@@ -51,7 +51,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import type { RunbookPart } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
-import { judgeCompletedRun, judgeHaltedRun, judgeIncident, reportRemainingFence } from './verdict.ts'
+import { judgeCompletedRun, judgeHaltedRun, judgeIncident, reportCutOffSets, reportRemainingFence } from './verdict.ts'
 import { walkRunbook } from './walk.ts'
 
 /**
@@ -373,7 +373,7 @@ const runLocked = async (
   const judged =
     thrown === null
       ? judgeCompletedRun(context)
-      : await reportRemainingFence(context, judgeHaltedRun(context, thrown.error))
+      : await reportRemainingFence(context, reportCutOffSets(context, folder, judgeHaltedRun(context, thrown.error)))
   await undoTemporaryChanges(context)
   const withIncident = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
   const withOwnSteps = await finishOwnSteps(context, ownStepRunner, {

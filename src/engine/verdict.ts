@@ -7,7 +7,7 @@
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { formatKdrCommand, type Message, spellCommands } from '../model/advice.ts'
+import { formatKdrCommand, kdr, type Message, spellCommands } from '../model/advice.ts'
 import { parseAclKey } from '../model/contents.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import { listFenceMarkerNames } from '../model/fence-acls.ts'
@@ -16,10 +16,13 @@ import { valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
 import { buildVerdict, type FollowUp, type Shortfall } from '../model/verdict.ts'
+import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
+import { CREATE_SETS_STEP, describeCutOffSets, listCutOffSets } from './cut-off-sets.ts'
 import { type IncidentRun, involvesLostData, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
+import { readJournal } from './journal.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
 
 export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' | 'gates' | 'hint'> {
@@ -288,4 +291,18 @@ export const reportRemainingFence = async (
     ...names,
   }
   return { ...end, verdict: { ...end.verdict, followUps: [fence, ...(end.verdict.followUps ?? [])] } }
+}
+
+/** Puts first in the ending of a run that a StatefulSet may be gone, whatever else has ended the run. */
+export const reportCutOffSets = ({ open, failure }: RunContext, folder: RunFolder, end: JudgedRun): JudgedRun => {
+  const sets = open.size === 0 ? [] : listCutOffSets(readJournal(folder).lines)
+  if (sets.length === 0) return end
+  const warning = describeCutOffSets(sets, folder.path)
+  const { detail } = end.verdict
+  return {
+    ...end,
+    why: `${warning}; ${end.why}`,
+    hint: failure?.key === CREATE_SETS_STEP || failure?.kind === 'failed' ? end.hint : kdr('runs', 'resume', folder.id),
+    verdict: { ...end.verdict, detail: detail ? `${warning}; ${detail}` : warning },
+  }
 }

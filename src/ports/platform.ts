@@ -301,14 +301,16 @@ export interface WorkloadWriter {
   ): Promise<void>
   /**
    * Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before
-   * that it passes the manifest to `saveManifest`.
+   * that it passes the manifest to `saveManifest`, and waits for it.
    */
   recreate(
     workload: { readonly name: string; readonly version: string },
     change: { readonly podManagementPolicy: 'Parallel' | 'OrderedReady'; readonly replicas: number },
-    saveManifest: (manifest: string) => void,
+    saveManifest: (manifest: string) => unknown,
     signal: AbortSignal,
   ): Promise<void>
+  /** Creates a StatefulSet from a manifest that `recreate` has saved, as OrderedReady. One that exists stays as it is. */
+  createOrdered(manifest: string, signal: AbortSignal): Promise<void>
 }
 
 /**

@@ -111,6 +111,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
    * would have been done.
    */
   readonly hasSettled: (key: string) => boolean
+  /** Omitted in a dry run. */
+  readonly listCutOffSets?: () => readonly CutOffSet[]
   /** Lists the topics and groups that this run has opened to clients, also before a resume. */
   readonly listOpened: () => readonly Opening[]
   readonly incident: IncidentLog
@@ -154,4 +156,10 @@ export interface InputFileReader {
   readZooKeeperFiles(
     paths: readonly string[],
   ): Promise<{ readonly files: readonly ZooKeeperFile[]; readonly sha256: string }>
+}
+
+/** A StatefulSet that a run may have deleted without creating it again. `file` is its manifest in the run's folder. */
+export interface CutOffSet {
+  readonly name: string
+  readonly file: string
 }

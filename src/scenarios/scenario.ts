@@ -91,6 +91,8 @@ export interface RecoveryOptions {
   readonly gone: readonly number[]
   /** The most brokers that start together. There is no limit by default. */
   readonly maxStarts?: number
+  /** True if kdr may recreate an OrderedReady StatefulSet only to start its brokers in groups. */
+  readonly parallelPods?: boolean
   /** A manifest from `kdr schemas export`, to restore lost schemas; null: none. */
   readonly schemas: SchemaManifestFile | null
   /** A copy of a ZooKeeper node's data, for an ensemble that has lost all its data; null: none. */
@@ -139,6 +141,7 @@ export type ScenarioFlag =
   | 'ifStalled'
   | 'gone'
   | 'maxStarts'
+  | 'parallelPods'
   | 'schemas'
   | 'snapshot'
   | 'backup'

@@ -150,7 +150,7 @@ it('asks the operator to check whether a recovery run on another host has ended'
   const { survey, diagnosis } = await readDiagnosisView(simulation)
   const held = await simulation.lock.inspect(survey.target)
   const now = simulation.clock.now()
-  const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey.target, now)
+  const open = findOpenRun(simulation.store, held && { ...held, alive: 'unknown' }, survey, now)
   const cluster = { cluster: 'prod', hasPlatform: true, selection: { config: 'my.yaml' } }
   expect(buildDiagnosisView(cluster, survey, diagnosis, open && adviseWithRun(diagnosis, open, now))).toMatchObject({
     next: [],

@@ -16,7 +16,7 @@ export const readDiagnosisView = async (world: Simulation, selection?: CommandSe
   const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
   const [diagnosis, now] = [diagnoseCluster(survey), simulation.clock.now()]
   const lock = await simulation.lock.inspect(survey.target)
-  const run = findOpenRun(simulation.store, lock, survey.target, now, diagnosis.unfinishedRestore !== undefined)
+  const run = findOpenRun(simulation.store, lock, survey, now, diagnosis.unfinishedRestore !== undefined)
   const cluster = { cluster: survey.target.cluster, selection, hasPlatform: true }
   return buildDiagnosisView(cluster, survey, diagnosis, run && adviseWithRun(diagnosis, run, now))
 }

@@ -70,7 +70,7 @@ import { findRegistryReplicas } from './registry-replicas.ts'
 import { openStrimziDeclarations } from './strimzi/entity-operator.ts'
 import { probeHang } from './strimzi/hang-probe.ts'
 import { createStrimziWriter, prepareStrimziStart } from './strimzi/operator-writer.ts'
-import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
+import { createOrderedStatefulSet, recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts'
 
 const computeScaleUp = (entry: ExpectedPod, manifests?: readonly string[]): KubectlNode['scale'] => {
   const { name, statefulSet, deployment } = entry
@@ -369,6 +369,7 @@ const createKubeWriter = (
     workloads: {
       scale: (workload, replicas, signal) => scaleKubeWorkload(client, workload, replicas, signal),
       recreate: (workload, change, keep, signal) => recreateKubeStatefulSet(client, workload, change, keep, signal),
+      createOrdered: (manifest, signal) => createOrderedStatefulSet(client, manifest, signal),
     },
   }
 }

@@ -6,7 +6,6 @@ import { PatchStrategy, setHeaderOptions, type V1Deployment, type V1StatefulSet 
 import { omitUndefined, pick } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import type { WorkloadWriter } from '../../ports/platform.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
@@ -14,7 +13,6 @@ import { systemClock } from '../system/clock.ts'
 import { type DesiredPodRange, refuseClaimDeletion } from './claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 import { releaseManagedFields } from './field-managers.ts'
-import { formatClientKubectl } from './kubectl-commands.ts'
 import {
   createKubeObject,
   getSpecVersion,
@@ -109,7 +107,11 @@ const writeAtSpecVersion = <T>(
   })
 }
 
-const readWorkloadManifest = async (client: KubeClient, workload: KubeWorkloadRef, signal: AbortSignal) => {
+const readWorkloadManifest = async (
+  client: KubeClient,
+  workload: Omit<KubeWorkloadRef, 'version'>,
+  signal: AbortSignal,
+) => {
   const current = await readKubeWorkload(client, workload, signal)
   return (
     current && { apiVersion: 'apps/v1', kind: workload.kind, metadata: { ...current.metadata, name: workload.name } }
@@ -233,7 +235,7 @@ const toCreatableManifest = ({ metadata = {}, spec }: V1StatefulSet): V1Stateful
   ...omitUndefined({ spec }),
 })
 
-const withSpecChange = (statefulSet: V1StatefulSet, change: StatefulSetSpecChange): V1StatefulSet => ({
+const withSpecChange = (statefulSet: V1StatefulSet, change: Partial<StatefulSetSpecChange>): V1StatefulSet => ({
   ...statefulSet,
   ...(statefulSet.spec === undefined ? {} : { spec: { ...statefulSet.spec, ...change } }),
 })
@@ -333,22 +335,18 @@ const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promis
     }
   })
 
-/** Builds the error for a StatefulSet that is gone, and that the user must now create from the saved manifest. */
-const workloadLostError = (client: KubeClient, name: string, cause: unknown): KdrError =>
+const adviseCreation = () => advise`${kdrNext('runs', 'resume')} creates it from the manifest that kdr has saved`
+
+const workloadLostError = (name: string, cause: unknown): KdrError =>
   new KdrError(
     `StatefulSet ${name} was deleted and cannot be created again; its pods still run: ${errorMessage(cause)}`,
-    {
-      code: 'workload-lost',
-      hint: `create it at once from its manifest, which kdr has saved: ${formatClientKubectl(client, 'create -f FILE')}`,
-      cause,
-    },
+    { code: 'workload-lost', hint: adviseCreation(), cause },
   )
 
-const deletionUnknownError = (client: KubeClient, name: string, cause: unknown): KdrError =>
+const deletionUnknownError = (name: string, cause: unknown): KdrError =>
   kubeOutcomeUnknownError(
     `cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`,
-    `${formatClientKubectl(client, `get statefulset ${shellQuote(name)}`)}; if it is gone, ` +
-      `create it from its manifest, which kdr has saved: ${formatClientKubectl(client, 'create -f FILE')}`,
+    advise`if it is gone, ${adviseCreation()}`,
     cause,
   )
 
@@ -361,7 +359,7 @@ export const recreateKubeStatefulSet = async (
   client: KubeClient,
   target: { readonly name: string; readonly version: string },
   change: StatefulSetSpecChange,
-  saveManifest: (manifest: string) => void,
+  saveManifest: (manifest: string) => unknown,
   signal: AbortSignal,
 ): Promise<void> => {
   const workload: KubeWorkloadRef = { kind: 'StatefulSet', ...target }
@@ -371,9 +369,9 @@ export const recreateKubeStatefulSet = async (
 
   const deleted = await writeAtSpecVersion(client, workload, change, signal, async (resourceVersion, current) => {
     const statefulSet = current as V1StatefulSet
-    saveManifest(`${JSON.stringify(toCreatableManifest(statefulSet), null, 2)}\n`)
+    await saveManifest(`${JSON.stringify(toCreatableManifest(statefulSet), null, 2)}\n`)
     await deleteOrphaningPods(client, statefulSet, resourceVersion).catch((error: unknown) => {
-      throw isTransientKubeError(error) ? deletionUnknownError(client, target.name, error) : error
+      throw isTransientKubeError(error) ? deletionUnknownError(target.name, error) : error
     })
     return statefulSet
   })
@@ -382,9 +380,24 @@ export const recreateKubeStatefulSet = async (
     await waitForStatefulSetGone(client, deleted)
     await createWithRetry(client, withSpecChange(toCreatableManifest(deleted), change))
   } catch (error) {
-    throw workloadLostError(client, target.name, error)
+    throw workloadLostError(target.name, error)
   }
 
   const readCreated = () => readWorkloadManifest(client, workload, signal)
   await releaseManagedFields(client, readCreated, signal, deleted.metadata?.managedFields)
+}
+
+/** Creates a StatefulSet from a saved manifest, as OrderedReady, unless it exists. It waits for a deletion to end. */
+export const createOrderedStatefulSet = async (
+  client: KubeClient,
+  manifest: string,
+  signal: AbortSignal,
+): Promise<void> => {
+  const saved = JSON.parse(manifest) as V1StatefulSet
+  const name = saved.metadata?.name ?? ''
+  const existing = await readStatefulSet(client, name, signal)
+  if (existing !== null && existing.metadata?.deletionTimestamp === undefined) return
+  if (existing !== null) await waitForStatefulSetGone(client, existing)
+  await createWithRetry(client, withSpecChange(saved, { podManagementPolicy: 'OrderedReady' }))
+  await releaseManagedFields(client, () => readWorkloadManifest(client, { kind: 'StatefulSet', name }, signal), signal)
 }

@@ -243,7 +243,7 @@ export class SimCluster {
 
   /** The StatefulSet that creates this node; null for a node without one. */
   findStatefulSet(node: SimNode): SimStatefulSet | null {
-    return this.statefulSets.find(({ role }) => role === node.role) ?? null
+    return this.statefulSets.find(({ role, isDeleted }) => role === node.role && !isDeleted) ?? null
   }
 
   /** Whether the broker answers requests now. */

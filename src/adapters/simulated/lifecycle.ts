@@ -390,7 +390,7 @@ const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void =>
 export const updateStatefulSet = (
   cluster: SimCluster,
   set: SimStatefulSet,
-  spec: Partial<Pick<SimStatefulSet, 'first' | 'replicas' | 'ordered'>>,
+  spec: Partial<Pick<SimStatefulSet, 'first' | 'replicas' | 'ordered' | 'isDeleted'>>,
 ): void => {
   Object.assign(set, spec, { version: set.version + 1 })
   reconcileStatefulSet(cluster, set)
@@ -420,11 +420,21 @@ export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContex
       record('scale', set.name)
       updateStatefulSet(cluster, set, { replicas })
     }),
+  createOrdered: (manifest, signal) =>
+    call('workloads.createOrdered', signal, () => {
+      const { name } = JSON.parse(manifest) as { readonly name: string }
+      const set = cluster.statefulSets.find((each) => each.name === name && each.isDeleted)
+      if (set === undefined) return
+      record('recreate', set.name)
+      updateStatefulSet(cluster, set, { ordered: true, isDeleted: false })
+    }),
   recreate: (expected, { podManagementPolicy, replicas }, saveOldManifest, signal) =>
-    call('workloads.recreate', signal, () => {
+    call('workloads.recreate', signal, async () => {
       const set = findUnchangedStatefulSet(cluster, expected)
       const oldPolicy = set.ordered ? 'OrderedReady' : 'Parallel'
-      saveOldManifest(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: oldPolicy })}\n`)
+      await saveOldManifest(
+        `${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: oldPolicy })}\n`,
+      )
       record('recreate', set.name)
       updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),

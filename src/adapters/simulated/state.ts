@@ -183,6 +183,8 @@ export interface SimStatefulSet {
   ordered: boolean
   /** While this is set, the StatefulSet creates no pods. It is used during the injection of a fault. */
   isPaused: boolean
+  /** It was deleted without its pods. */
+  isDeleted?: boolean
 }
 
 /** Returns whether the node has no pod. A stopped node with exits still has one, whose container waits to restart. */

@@ -46,6 +46,7 @@ export interface ScenarioFlagValues {
   readonly ifNeeded?: boolean
   readonly ifStalled?: boolean
   readonly maxStarts?: number
+  readonly parallelPods?: boolean
   readonly gone?: readonly (number | string)[]
 }
 
@@ -74,7 +75,7 @@ export const validateScenarioFlags = (scenario: Scenario | null, given: Scenario
 /** Builds the options of a scenario's run. `settings` is null if there is no cluster, as in `kdr show --offline`. */
 export const buildScenarioOptions = (
   settings: ClusterSettings | null,
-  { broker, ifNeeded = false, ifStalled, maxStarts, gone = [] }: ScenarioFlagValues,
+  { broker, ifNeeded = false, ifStalled, maxStarts, parallelPods, gone = [] }: ScenarioFlagValues,
   {
     schemas = null,
     snapshot = null,
@@ -89,7 +90,7 @@ export const buildScenarioOptions = (
     gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
-    ...omitUndefined({ ifStalled, maxStarts, rebuild, data }),
+    ...omitUndefined({ ifStalled, maxStarts, parallelPods, rebuild, data }),
     thresholds: { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) },
     stability: settings?.stabilityInterval ?? DEFAULT_STABILITY_WAIT_MS,
   }

@@ -66,10 +66,14 @@ const isOrdinaryStart = (now: Survey, broker: number): boolean => {
 }
 
 /** Whether the broker needs a new pod, which its StatefulSet creates only once the pods before it are ready. */
-export const startsInTurn = (now: Survey, broker: number): boolean => {
+const startsInTurn = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
   return node?.workload.known === true && node.workload.value?.ordered === true && !isKnownAs(node.state, 'running')
 }
+
+/** Lists the brokers after the first that may not join a group only because their StatefulSet is OrderedReady. */
+export const listBrokersInTurn = (now: Survey, order: readonly PlannedBrokerStart[]): readonly number[] =>
+  order.slice(1).flatMap(({ broker }) => (isOrdinaryStart(now, broker) && startsInTurn(now, broker) ? [broker] : []))
 
 /** Gives each broker its own group. */
 export const startOneByOne = (order: readonly PlannedBrokerStart[]): readonly GroupedStart[] =>

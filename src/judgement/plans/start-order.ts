@@ -1,10 +1,12 @@
 // Decides when and in which order dead brokers start, so that no election loses records. The order follows the last
 // known ISRs, because the controller may elect only their live replicas (PartitionStateMachine), and what kdr has read
 // on the disks. `planStartOrder` describes the algorithm.
+
 import { compact } from '../../collections.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
+import { parsePodOrdinal } from '../../model/node.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
@@ -19,6 +21,7 @@ import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
 import { listVotersBlockingStop } from '../quorum/voters.ts'
+import { isWaitingFor } from '../survey-views.ts'
 import { hasSafeLeader, planReplicaCopy } from './replica-copies.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
@@ -218,11 +221,34 @@ const explainLateRestart = (survey: Survey, broker: number, dead: readonly numbe
 }
 
 /**
+ * Returns the brokers in the order of their pods, if an OrderedReady StatefulSet was scaled down and that order is safe:
+ * no broker lacks records that it could lead, or starts before the last known ISR of a partition. Otherwise null.
+ */
+const findOrdinalOrder = (state: StartOrderState, brokers: readonly number[]): readonly number[] | null => {
+  const pods = brokers.flatMap((broker) => {
+    const node = findBrokerNode(state.survey, broker)
+    const isInTurn = node?.workload.known === true && node.workload.value?.ordered && isWaitingFor(node, 'ScaledDown')
+    return isInTurn ? [{ broker, ordinal: parsePodOrdinal(node.name) }] : []
+  })
+  if (pods.length < brokers.length) return null
+
+  const order = pods.sort((a, b) => a.ordinal - b.ordinal).map(({ broker }) => broker)
+  const isSafe = order.every((broker, at) => {
+    const live = new Set([...state.live, ...order.slice(0, at)])
+    const isEarly = ({ replicas, lastKnownIsr }: WaitingPartition) =>
+      replicas.includes(broker) && !lastKnownIsr.some((id) => id === broker || live.has(id))
+    return listMissingRecords({ ...state, live }, broker, false).length === 0 && !state.leaderless.some(isEarly)
+  })
+  return isSafe ? order : null
+}
+
+/**
  * Plans the order in which the `dead` brokers start:
  *
  * 1. Postpone the brokers that need a repair before they can start.
  * 2. Order the brokers with intact disks. The next one is always the broker that would lead the fewest partitions while
- *    lacking records. Among equals it is the one for which the most partitions wait, and then the lower id.
+ *    lacking records. Among equals it is the one for which the most partitions wait, and then the lower id. The order
+ *    of a StatefulSet's pods comes first where it is safe (`findOrdinalOrder`).
  * 3. Add the brokers with empty disks, but only if other brokers can lead all partitions that they could lead.
  * 4. Add the brokers that still run, and whose restart has to wait for the others (`explainLateRestart`).
  *
@@ -326,6 +352,7 @@ function* pickBestBrokers(
   brokers: readonly number[],
 ): Generator<PlannedBrokerStart & { readonly lacked: readonly string[] }> {
   const remaining = new Set(brokers)
+  const byOrdinal = findOrdinalOrder(state, brokers) ?? []
   while (remaining.size > 0) {
     // `copies` counts the partitions of which the broker lacks probably acknowledged records, and `shorter` those of
     // which it lacks any. `stale` counts those that it could lead by an unclean election, and `unlocked` those that
@@ -340,6 +367,7 @@ function* pickBestBrokers(
     }))
     const [next] = ranked.sort(
       (a, b) =>
+        byOrdinal.indexOf(a.broker) - byOrdinal.indexOf(b.broker) ||
         a.lacked.length - b.lacked.length ||
         a.copies - b.copies ||
         a.stale - b.stale ||

@@ -6,7 +6,7 @@
 // advice and commands for each setting. `apart` says whether the platform keeps nodes of one kind on different
 // machines.
 
-import { compact, groupBy } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
@@ -408,6 +408,28 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   return passUnlessUnseen('data outlasts pods, claims and StatefulSets')
 }
 
+/** The first broker always starts alone, so a smaller StatefulSet gains nothing from the policy Parallel. */
+const MIN_PODS_FOR_GROUPS = 3
+
+const checkPodManagement = ({ survey }: ReadinessFacts): ReadinessAnswer => {
+  if (survey.target.platform !== 'kubernetes') return null
+  if (!hasFacts(survey, 'members')) return unknownReadiness(explainUnread(survey, 'members').unknown)
+  const workloads = listNodesWithRole(survey, 'broker').map(({ workload }) => workload)
+  const unread = workloads.find((each) => !each.known)
+  if (unread?.known === false) return unknownReadiness(unread.why)
+
+  const sets = workloads.flatMap((each) =>
+    each.known && each.value?.kind === 'StatefulSet' && each.value.replicas >= MIN_PODS_FOR_GROUPS ? [each.value] : [],
+  )
+  if (sets.length === 0) return null
+  const ordered = unique(listNames(sets.filter((set) => set.ordered)))
+  if (ordered.length === 0) return passReadiness(toEvidence(sets.length, 'broker'), 'the brokers can start together')
+  return failReadiness(
+    `StatefulSet ${joinTruncated(ordered)} is OrderedReady: after an outage, each broker waits for the one before it`,
+    'set podManagementPolicy: Parallel in its manifest, delete the StatefulSet with --cascade=orphan, and apply the manifest',
+  )
+}
+
 export const PLATFORM_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'quorum-size', title: 'Quorum', severity: 'high', evaluate: checkQuorumSize },
   { id: 'machines', title: 'Machines', severity: 'high', evaluate: checkMachines },
@@ -417,5 +439,6 @@ export const PLATFORM_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'liveness-probe', title: 'Liveness probes', severity: 'high', evaluate: checkLivenessProbes },
   { id: 'grace-period', title: 'Time to stop', severity: 'high', evaluate: checkGracePeriod },
   { id: 'restarts', title: 'Restarts', severity: 'medium', evaluate: checkRestartPolicy },
+  { id: 'pod-management', title: 'Start order of pods', severity: 'low', evaluate: checkPodManagement },
   { id: 'memory', title: 'Memory', severity: 'high', evaluate: checkMemoryLimits },
 ]

@@ -108,6 +108,7 @@ export const multiBrokerScenario: Scenario = {
   flags: {
     gone: 'brokers that will never come back, as 3,4; their replicas move to other brokers',
     maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
+    parallelPods: 'recreate an OrderedReady StatefulSet for this run, so that its brokers can start in groups',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
   // These are the examples in the help. Each follows `kdr recover multi-broker`.

@@ -10,11 +10,17 @@
 import { choose, type RunbookPart } from '../../engine/step.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { watchArrivals } from '../../steps/brokers/arrivals.ts'
+import { createCutOffSets } from '../../steps/brokers/cut-off-sets.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
 import { holdBrokersForCopy } from '../../steps/brokers/hold-for-copy.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { filterDeadBrokers, identifyOutage, listRecoveredBrokers } from '../../steps/brokers/outage.ts'
-import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
+import {
+  allowParallelPodStart,
+  checkPodOrder,
+  restoreOrderedPodStart,
+  unblockPod,
+} from '../../steps/brokers/pod-order.ts'
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
 import {
   checkNoLogTruncated,
@@ -56,14 +62,13 @@ import { watchNodes, wireVerification } from '../shared-tasks.ts'
 export type MultiBrokerTasks = ReturnType<typeof wireMultiBroker>
 
 export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSources) => {
-  const { stability, gone } = options
+  const { stability, gone, parallelPods = false } = options
   const decisions = declareDecisions(options, sources)
-  const { outage, disks, leaderless, moves, proof, priorProblems, fullDisks } = decisions
-  const podOrder = checkPodOrder(outage)
+  const { outage, disks, leaderless, moves, proof, priorProblems, fullDisks, podOrder } = decisions
   const watchedNodes = { brokers: () => (outage.valueOrNull() === null ? null : proof.through()), gone, priorProblems }
 
   return watchNodes(watchedNodes, {
-    inspectDisks: inspectBrokerDisks(),
+    inspectDisks: [createCutOffSets(), inspectBrokerDisks()],
     findBrokers: outage.step,
     recordState: [
       decisions.snapshot.step,
@@ -73,7 +78,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
     ],
 
     holdBrokersForCopy: holdBrokersForCopy(disks),
-    allowParallelPodStart: allowParallelPodStart(podOrder, disks),
+    allowParallelPodStart: allowParallelPodStart(podOrder, decisions, parallelPods),
     disableUncleanElection: [decisions.uncleanTopics.step, disableUncleanElection()],
     checkOperator: ensureOperatorCreatesPods('operator', disks),
     makeRoom: fullDisks.makeRoom,
@@ -146,7 +151,7 @@ const moveReplicasOfGoneBrokers = (
 
 /** Creates the decisions that later tasks read, and the criteria by which the recovery is verified (`proof`). */
 const declareDecisions = (
-  { thresholds, gone, maxStarts, ifNeeded = false }: RecoveryOptions,
+  { thresholds, gone, maxStarts, parallelPods = false, ifNeeded = false }: RecoveryOptions,
   sources: ScenarioSources,
 ) => {
   const outage = identifyOutage({ gone, ifNeeded })
@@ -159,7 +164,13 @@ const declareDecisions = (
 
   // A broker whose full disk cannot get room yet is left to the second round.
   const startable = filterDeadBrokers(outage, (broker) => !fullDisks.listPostponed().includes(broker))
-  const revival = { disks, maxStarts, arrivals: watchArrivals() }
+  const podOrder = checkPodOrder(outage, parallelPods)
+  const revival = {
+    disks,
+    maxStarts,
+    arrivals: watchArrivals(),
+    unblockPod: (broker: number) => unblockPod(podOrder, disks, broker),
+  }
   const safeStarts = planBrokerStarts(startable, 'plan-starts', revival)
   const laterStarts = planBrokerStarts(outage, 'plan-rest', revival)
   const safeBrokers = reviveEachBroker(outage, safeStarts, 'revive', revival)
@@ -198,6 +209,6 @@ const declareDecisions = (
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
   return {
     ...{ outage, snapshot, disks, replicasBefore, leaderless, moves, proof, priorProblems, fullDisks },
-    ...{ safeStarts, safeBrokers, laterStarts, laterBrokers, uncleanTopics, listUncleanTopics },
+    ...{ podOrder, safeStarts, safeBrokers, laterStarts, laterBrokers, uncleanTopics, listUncleanTopics },
   }
 }

@@ -1,29 +1,36 @@
 // With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every pod with a lower ordinal is ready.
 // A pod that never becomes ready blocks the broker that has the data. The policy cannot be changed in place, so kdr
-// recreates the StatefulSet without touching its pods, and restores the policy at the end.
+// recreates the StatefulSet without touching its pods, and restores the policy at the end. It does not if it can scale
+// the StatefulSet up one pod at a time.
 //
 // A survey (`now`) is one reading of the cluster's state. A "set" is a StatefulSet.
 
-import { act, type Decision, decide, type Guard, type Step } from '../../engine/step.ts'
+import { unique } from '../../collections.ts'
+import { nameManifestFile } from '../../engine/cut-off-sets.ts'
+import { act, type Decision, decide, doneWith, type Guard, type Step, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { joinTruncated, listNames } from '../../judgement/findings.ts'
 import { listUnsafeFullDiskBrokers } from '../../judgement/full-disks.ts'
 import { defineGuard, prefixRefusals } from '../../judgement/guards/define.ts'
 import { claimRetentionGuard, noToolManagesStatefulSetGuard } from '../../judgement/guards/platform.ts'
 import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import { checkNodesStartingTogether, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
+import { planStartOrder } from '../../judgement/plans/start-order.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { findUnreadBrokerNode } from '../../judgement/unread-facts.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { formatKubectlAt } from '../../model/location.ts'
-import { type ClusterNode, hasOldRevision, listBlockingPods } from '../../model/node.ts'
+import { type ClusterNode, hasOldRevision, listBlockingPods, parsePodOrdinal } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl } from '../../ports/platform.ts'
-import { projectPodOrdering } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { projectNode, projectPodOrdering } from '../../survey/projection.ts'
+import { type Instant, minutes, seconds } from '../../units.ts'
 import { getNodeStatefulSet } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { canDisableUncleanElection } from '../partitions/unclean-election.ts'
@@ -72,13 +79,30 @@ const describeBlockedPod = (
   return `${node.name} (broker ${broker}) waits until ${condition} (podManagementPolicy OrderedReady)${needed}`
 }
 
+/** Lists the pods before this one in its OrderedReady StatefulSet that run, but are not ready. */
+const listUnreadyBefore = (now: SurveyWith<'members'>, node: ClusterNode | undefined): readonly ClusterNode[] => {
+  const set = getNodeStatefulSet(node)
+  if (node === undefined || set?.ordered !== true || !isWaitingFor(node, 'ScaledDown')) return []
+  return now.members.value.filter(
+    (other) =>
+      other.isUnready &&
+      getNodeStatefulSet(other)?.name === set.name &&
+      parsePodOrdinal(other.name) < parsePodOrdinal(node.name),
+  )
+}
+
 /**
  * Returns the pods with lower ordinals that keep this node from getting the new pod that it needs. kdr starts a
- * crashing pod by deleting it. So such a pod is blocked too by the pods whose disks stay full until it has started.
+ * crashing pod by deleting it. So such a pod is blocked too by the pods whose disks stay full until it has started. With
+ * `forSpeed`, every pod counts for which it would have to wait.
  */
-const listPodsInTheWay = (now: SurveyWith<'members' | 'brokers'>, node: ClusterNode): readonly ClusterNode[] => {
-  const blockers = listBlockingPods(node, now.members.value)
-  if (blockers.length === 0 || hasNoPod(node) || hasOldRevision(node)) return blockers
+const listPodsInTheWay = (
+  now: SurveyWith<'members' | 'brokers'>,
+  node: ClusterNode,
+  forSpeed = false,
+): readonly ClusterNode[] => {
+  const blockers = unique([...listBlockingPods(node, now.members.value), ...listUnreadyBefore(now, node)])
+  if (blockers.length === 0 || forSpeed || hasNoPod(node) || hasOldRevision(node)) return blockers
 
   // kdr makes no room yet on the full disk of a broker that would then start by itself and could lead without all
   // records. That broker's pod stays unready until then.
@@ -90,12 +114,13 @@ const listPodsInTheWay = (now: SurveyWith<'members' | 'brokers'>, node: ClusterN
 const findBlockedStatefulSets = (
   now: SurveyWith<'members' | 'brokers'>,
   brokers: readonly number[],
+  forSpeed: boolean,
 ): readonly BlockedStatefulSet[] => {
   const sets = new Map<string, BlockedStatefulSet>()
   for (const broker of brokers) {
     const node = findBrokerNode(now, broker)
     const set = getNodeStatefulSet(node)
-    const blockers = node === undefined ? [] : listPodsInTheWay(now, node)
+    const blockers = node === undefined ? [] : listPodsInTheWay(now, node, forSpeed)
     if (node === undefined || set === null || blockers.length === 0) continue
     const found = sets.get(set.name) ?? { set: set.name, members: [], because: [] }
     const because = [...found.because, describeBlockedPod(now, node, broker, blockers)]
@@ -104,11 +129,27 @@ const findBlockedStatefulSets = (
   return [...sets.values()]
 }
 
-const isStillBlocked = (now: SurveyWith<'members' | 'brokers'>, { members }: BlockedStatefulSet): boolean =>
-  members.some(({ member }) => {
-    const node = findNodeByName(now, member)
-    return node === undefined || listPodsInTheWay(now, node).length > 0
-  })
+type PodSurvey = SurveyWith<'members' | 'brokers'>
+
+/** Whether a pod waits for another that kdr does not start before it by scaling up. `order` names the nodes to start. */
+const isBlockedInOrder = (now: PodSurvey, node: ClusterNode, order: readonly string[]): boolean => {
+  const blockers = listPodsInTheWay(now, node)
+  if (!isWaitingFor(node, 'ScaledDown') || !order.includes(node.name)) return blockers.length > 0
+  // A blocker that runs may be ready by the time of this start. `unblockPod` looks at it then.
+  const earlier = order.slice(0, order.indexOf(node.name))
+  return blockers.some(({ name, state }) => !earlier.includes(name) && !isKnownAs(state, 'running'))
+}
+
+const listBrokersToStart = ({ dead, gone }: BrokerOutage): readonly number[] =>
+  dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
+
+/** Names the nodes in the order in which the run expects to start them. Without the partitions, it expects none. */
+const predictStartOrder = (now: PodSurvey, outage: BrokerOutage, disks: ReplicaDisks): readonly string[] => {
+  if (!now.partitions.known) return []
+  const brokers = listBrokersToStart(outage).filter((broker) => !isBrokerUp(now, broker))
+  const { order } = planStartOrder(now, brokers, 'too', compareOfflinePartitions(now, disks.facts(), brokers))
+  return order.flatMap(({ broker }) => findBrokerNode(now, broker)?.name ?? [])
+}
 
 const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly string[] =>
   blocked.flatMap(({ members }) => members.map(({ member }) => member))
@@ -129,7 +170,7 @@ const findUnreadPod = (now: Survey, brokers: readonly number[]) =>
 const NO_POD_WAITS = 'no pod waits for a lower ordinal'
 
 /** Builds the step that finds the dead brokers whose pods wait for a pod with a lower ordinal. */
-export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrderCheck> =>
+export const checkPodOrder = (outage: Decision<BrokerOutage>, forSpeed: boolean): Decision<PodOrderCheck> =>
   decide<PodOrderCheck>({
     id: 'check-order',
     title: 'Check whether a stuck pod with a lower ordinal blocks the others',
@@ -138,11 +179,10 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
       'A broken pod blocks the rest.',
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
-      const { dead, gone } = outage.value()
-      const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
+      const brokers = listBrokersToStart(outage.value())
       const now = await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 })
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-      return findUnreadPod(now, brokers) ?? { target: { blocked: findBlockedStatefulSets(now, brokers) } }
+      return findUnreadPod(now, brokers) ?? { target: { blocked: findBlockedStatefulSets(now, brokers, forSpeed) } }
     },
     preview: ({ blocked }) => ({
       sentence:
@@ -208,13 +248,19 @@ const buildRecreateTarget = (now: Survey, { blocked }: PodOrderCheck, ordered: b
 interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly policy: 'Parallel' | 'OrderedReady'
   readonly nothing: string
+  /** Returns a test of whether a node of `PodOrderCheck` needs the change now. */
+  readonly buildNeedCheck: (now: PodSurvey) => (node: ClusterNode) => boolean
+}
+
+async function* toBytes(text: string): AsyncGenerator<Uint8Array> {
+  yield new TextEncoder().encode(text)
 }
 
 /** Builds a step that recreates the affected StatefulSets with another podManagementPolicy, keeping their pods. */
 const buildPolicyChangeStep = (
   order: Decision<PodOrderCheck>,
   disks: ReplicaDisks,
-  { policy, nothing, ...spec }: PolicyChangeSpec,
+  { policy, nothing, buildNeedCheck, ...spec }: PolicyChangeSpec,
 ): Step =>
   act<RecreateSetsTarget>({
     ...spec,
@@ -230,8 +276,12 @@ const buildPolicyChangeStep = (
       const brokers = order.value().blocked.flatMap(({ members }) => members.map(({ broker }) => broker))
       const unread = findUnreadPod(now, brokers) ?? findUnreadBrokerNode(now, brokers, ({ workload }) => [workload])
       if (unread !== null) return unread
-      // Always restore the old policy. Switch to the new one only for a StatefulSet that still blocks a pod.
-      const blocked = order.value().blocked.filter((set) => policy === 'OrderedReady' || isStillBlocked(now, set))
+      const isNeededFor = buildNeedCheck(now)
+      const blocked = order
+        .value()
+        .blocked.filter(({ members }) =>
+          members.flatMap(({ member }) => findNodeByName(now, member) ?? []).some(isNeededFor),
+        )
       if (blocked.length === 0) return { nothing: NO_POD_WAITS }
       const target = buildRecreateTarget(now, { blocked }, policy === 'Parallel')
       if (target.sets.length === 0) return { nothing }
@@ -259,7 +309,8 @@ const buildPolicyChangeStep = (
       const { workloads } = world.change.platform
       if (workloads === null) throw new Error('this platform has no StatefulSets')
       for (const { name, version, replicas } of sets) {
-        const save = (manifest: string) => world.saveEvidence(`${spec.id}-${name}.json`, manifest)
+        // A resume may have to create the StatefulSet from this file, so it must not be redacted.
+        const save = (manifest: string) => world.saveFile(nameManifestFile(spec.id, name), toBytes(manifest))
         await workloads.recreate({ name, version }, { podManagementPolicy: policy, replicas }, save, signal)
       }
     },
@@ -271,9 +322,7 @@ const buildPolicyChangeStep = (
       if (unreadable !== undefined)
         return {
           state: 'unknown',
-          detail:
-            `StatefulSet ${unreadable.name} could not be read; ` +
-            `if it no longer exists, create it from ${spec.id}-${unreadable.name}.json in the folder of the run`,
+          detail: advise`StatefulSet ${unreadable.name} could not be read; if it is gone, ${kdr('runs', 'resume')} creates it`,
         }
 
       // The change is still to be made if a set is ordered and should be Parallel, or the other way round.
@@ -286,16 +335,72 @@ const buildPolicyChangeStep = (
     },
   })
 
-export const allowParallelPodStart = (order: Decision<PodOrderCheck>, disks: ReplicaDisks): Step =>
+const TO_PARALLEL = {
+  id: 'free-ordinals',
+  title: 'Let the StatefulSet start its pods in any order',
+  why:
+    'With podManagementPolicy Parallel the broker that has the data can start first. ' +
+    'The policy cannot be changed in place.',
+  policy: 'Parallel',
+  nothing: 'the StatefulSet already starts its pods in any order',
+} as const
+
+/** Builds the step that recreates a StatefulSet whose order does not fit the starts, or `forSpeed` if the operator asks. */
+export const allowParallelPodStart = (
+  order: Decision<PodOrderCheck>,
+  { outage, disks }: { readonly outage: Decision<BrokerOutage>; readonly disks: ReplicaDisks },
+  forSpeed: boolean,
+): Step =>
   buildPolicyChangeStep(order, disks, {
-    id: 'free-ordinals',
-    title: 'Let the StatefulSet start its pods in any order',
-    why:
-      'With podManagementPolicy Parallel the broker that has the data can start first. ' +
-      'The policy cannot be changed in place.',
-    policy: 'Parallel',
-    nothing: 'the StatefulSet already starts its pods in any order',
+    ...TO_PARALLEL,
+    buildNeedCheck: (now) => {
+      if (forSpeed) return (node) => listPodsInTheWay(now, node, true).length > 0
+      const starts = predictStartOrder(now, outage.value(), disks)
+      return (node) => isBlockedInOrder(now, node, starts)
+    },
   })
+
+/** How long a pod may stay unready once its broker is back. A probe may wait for replicas on the pods that it blocks. */
+const READY_TIMEOUT_MS = minutes(3)
+
+const waitForLowerPods = (broker: number): Step =>
+  waitFor<{ readonly pods: readonly string[]; readonly since: Instant }>({
+    id: 'await-lower-pods',
+    title: 'Wait until the pods with lower ordinals are ready',
+    why: 'With podManagementPolicy OrderedReady, Kubernetes creates the next pod only then.',
+    aspects: ['members'],
+    budget: { expected: seconds(20), deadline: READY_TIMEOUT_MS + minutes(5) },
+    resolve: async (world) => {
+      const now = await world.survey()
+      if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
+      const pods = listNames(listUnreadyBefore(now, findBrokerNode(now, broker)))
+      if (pods.length > 0) return { target: { pods, since: now.takenAt } }
+      return findUnreadPod(now, [broker]) ?? { nothing: 'no running pod with a lower ordinal is unready' }
+    },
+    preview: ({ pods }) => `wait until ${joinTruncated(pods)} is ready`,
+    expect: (now, { pods }) => pods.reduce((after, name) => projectNode(after, name, { isUnready: undefined }), now),
+    done: doneWith(['members'], (now, { pods, since }) => {
+      const left = pods.filter((name) => findNodeByName(now, name)?.isUnready)
+      if (left.length === 0)
+        return { state: 'done', detail: 'no running pod with a lower ordinal is unready', routine: true }
+      const state = now.takenAt - since < READY_TIMEOUT_MS ? 'under-way' : 'done'
+      return { state, detail: `${joinTruncated(left)} runs, but is not ready` }
+    }),
+  })
+
+/**
+ * Returns the steps that recreate the StatefulSet right before this broker's start, if a lower pod has not become ready.
+ * They must precede the scaling: a pod that is left waiting would start at some later time, without the guards.
+ */
+export const unblockPod = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, broker: number): readonly Step[] => {
+  const mayWait = order.valueOrNull()?.blocked.some(({ members }) => members.some((each) => each.broker === broker))
+  if (mayWait === false) return []
+  const buildNeedCheck = (now: PodSurvey) => (node: ClusterNode) =>
+    node.name === findBrokerNode(now, broker)?.name &&
+    isWaitingFor(node, 'ScaledDown') &&
+    listPodsInTheWay(now, node).length > 0
+  return [waitForLowerPods(broker), buildPolicyChangeStep(order, disks, { ...TO_PARALLEL, buildNeedCheck })]
+}
 
 export const restoreOrderedPodStart = (order: Decision<PodOrderCheck>, disks: ReplicaDisks): Step =>
   buildPolicyChangeStep(order, disks, {
@@ -304,4 +409,5 @@ export const restoreOrderedPodStart = (order: Decision<PodOrderCheck>, disks: Re
     why: 'Its manifest says OrderedReady. Kubernetes refuses that manifest while the StatefulSet has another policy.',
     policy: 'OrderedReady',
     nothing: 'the StatefulSet already has its own policy',
+    buildNeedCheck: () => () => true,
   })

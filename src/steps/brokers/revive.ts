@@ -30,7 +30,13 @@ import {
 } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
-import { type GroupedStart, groupStarts, listStartGroups, startOneByOne } from '../../judgement/plans/start-groups.ts'
+import {
+  type GroupedStart,
+  groupStarts,
+  listBrokersInTurn,
+  listStartGroups,
+  startOneByOne,
+} from '../../judgement/plans/start-groups.ts'
 import {
   type BrokerStartOrder,
   computeSessionExpiryWait,
@@ -41,6 +47,7 @@ import {
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { advise, joinAdvice, type Message } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -66,6 +73,8 @@ const describeStart = ({ broker, because }: PlannedBrokerStart): Message => advi
 
 interface StartPlan extends BrokerStartOrder {
   readonly order: readonly GroupedStart[]
+  /** What makes the starts slower than they could be. */
+  readonly notes: readonly string[]
 }
 
 /** What both rounds of starts share. */
@@ -74,6 +83,14 @@ export interface RevivalInputs {
   readonly arrivals: BrokerArrivals
   /** The size of the largest group. There is no limit by default. */
   readonly maxStarts?: number | undefined
+  /** Returns the steps that keep lower pods from blocking this broker. Omitted if the scenario recreates no StatefulSet. */
+  readonly unblockPod?: (broker: number) => readonly Step[]
+}
+
+const noteBrokersInTurn = (brokers: readonly number[], { maxStarts, unblockPod }: RevivalInputs): readonly string[] => {
+  if (brokers.length < 2 || maxStarts === 1) return []
+  const note = `${nameBrokers(brokers)} start in turn, because their StatefulSet is OrderedReady`
+  return [unblockPod === undefined ? note : `${note}. With --parallel-pods, kdr recreates it to start them in groups`]
 }
 
 const nameGroup = (group: readonly GroupedStart[]): string => {
@@ -84,13 +101,14 @@ const nameGroup = (group: readonly GroupedStart[]): string => {
 const explainGroup = ([first, ...others]: readonly GroupedStart[]): Message =>
   first === undefined || others.length > 0 ? 'no record depends on their order' : first.because
 
-const describeStartOrder = ({ order, held: postponed }: StartPlan): readonly Message[] => [
+const describeStartOrder = ({ order, held: postponed, notes }: StartPlan): readonly Message[] => [
   ...listStartGroups(order).map((group, at) => advise`${at + 1}. ${nameGroup(group)}: ${explainGroup(group)}`),
   ...postponed.map((each) => advise`not now: ${describeStart(each)}`),
+  ...notes,
 ]
 
 /** Describes the start order in one line. Neighbouring groups with the same reason share it. */
-const summarizeStartOrder = ({ order, held: postponed }: StartPlan): Message => {
+const summarizeStartOrder = ({ order, held: postponed, notes }: StartPlan): Message => {
   const groups = listStartGroups(order).map((group) => ({ name: nameGroup(group), because: explainGroup(group) }))
   const starts = groups.map(({ name, because }, at) => {
     if (groups[at + 1]?.because === because) return name
@@ -100,6 +118,7 @@ const summarizeStartOrder = ({ order, held: postponed }: StartPlan): Message => 
     compact([
       starts.length > 0 && advise`start order: ${joinAdvice(starts, ', then ')}`,
       ...postponed.map((each) => advise`not now: ${describeStart(each)}`),
+      ...notes,
     ]),
     '; ',
   )
@@ -149,7 +168,7 @@ const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerSt
 export const planBrokerStarts = (
   outage: Decision<BrokerOutage>,
   id: 'plan-starts' | 'plan-rest',
-  { disks, maxStarts }: RevivalInputs,
+  inputs: RevivalInputs,
 ): Decision<StartPlan> =>
   decide<StartPlan>({
     id,
@@ -159,6 +178,7 @@ export const planBrokerStarts = (
       'The broker that most partitions wait for starts first, brokers on empty disks last.',
     budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
+      const { disks, maxStarts } = inputs
       const now = await surveyAfterFencing(world, disks)
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const { dead, gone } = outage.value()
@@ -175,13 +195,15 @@ export const planBrokerStarts = (
         id === 'plan-starts'
           ? planStartOrder(now, brokers, 'postpone', compared)
           : appendUninspectedBrokers(now, planStartOrder(now, brokers, 'too', compared))
-      return { target: { ...plan, order: groupStarts(now, disks.facts(), plan.order, maxStarts) } }
+      const notes = noteBrokersInTurn(listBrokersInTurn(now, plan.order), inputs)
+      return { target: { ...plan, notes, order: groupStarts(now, disks.facts(), plan.order, maxStarts) } }
     },
     // Journals of older releases have neither `atRisk` nor groups.
     migrate: (journalled) => {
       const order = journalled['order'] as readonly PlannedBrokerStart[]
       return {
         atRisk: [],
+        notes: [],
         ...journalled,
         order: order.every((start) => 'group' in start) ? order : startOneByOne(order),
       }
@@ -215,7 +237,7 @@ interface StartPlace {
  */
 const buildReviveSteps = (
   outage: Decision<BrokerOutage>,
-  { disks, arrivals }: RevivalInputs,
+  { disks, arrivals, unblockPod }: RevivalInputs,
   { broker, isFirstRound, isInGroup, rivals, later }: StartPlace,
   uncleanCheck: Step,
 ): readonly RunbookPart[] => {
@@ -237,6 +259,7 @@ const buildReviveSteps = (
     ...(disks.endangered().length === 0 ? [] : copyBeforeBrokerStart(disks, broker, later)),
     waitForRegistrationExpiry({ from }),
     ...repairBrokerFiles({ from, disks }, isFirstRound),
+    ...(unblockPod?.(broker) ?? []),
     startFailedBroker({ from, guards, disks, arrivals, isInGroup }),
   ]
 }

@@ -290,6 +290,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     // run.
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
+    ...(running && pod !== null && !isPodReady(pod) && { isUnready: true }),
     restartPolicy: getRestartPolicy(entry),
     machine: kubeNode,
     nodeTrouble: findKubeNodeProblem(kubeNode, snapshot.nodes),

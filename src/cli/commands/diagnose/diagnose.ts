@@ -242,7 +242,7 @@ export const diagnoseOnce = async (
     ? withUnreadRuns
     : (await import('../../wiring/no-platform.ts')).withManualRecovery(withUnreadRuns)
 
-  const run = findOpenRun(history.store, lock, survey.target, clock.now(), diagnosis.unfinishedRestore !== undefined)
+  const run = findOpenRun(history.store, lock, survey, clock.now(), diagnosis.unfinishedRestore !== undefined)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
   const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
   const clients = judgeClients(survey, diagnosis, clientView, { commands: world.ports.platform.commands, hasPlatform })

@@ -3,14 +3,16 @@
 //
 // This file also decides what an open run means for the next command: follow the run, resume it, or take over its lock.
 // The diagnosis must never advise a command that the lock would refuse.
+
 import { compact } from '../../../collections.ts'
+import { describeCutOffSets, listCutOffSets, listUnseenSets } from '../../../engine/cut-off-sets.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../../../engine/incident.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readAdvice } from '../../../engine/old-journals.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../../model/advice.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../../../model/run-id.ts'
-import type { Diagnosis } from '../../../model/survey.ts'
+import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary } from '../../../report/history.ts'
 import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
@@ -29,6 +31,8 @@ export interface OpenRun {
   readonly hasLock: boolean
   /** The summary of its journal, or null if only the lock names the run. */
   readonly summary: RunSummary | null
+  /** Says that the run may have left a StatefulSet deleted. Null if it has not. */
+  readonly deletion: string | null
 }
 
 /** How many of the newest journals kdr searches for a run on this cluster. */
@@ -78,15 +82,20 @@ const isStillOpen = (summary: RunSummary, now: Instant, showsRestore: boolean): 
   isResumable(summary) &&
   ((showsRestore && isRestoring(summary)) || computeIdleTime(summary, now) <= MAX_INCIDENT_IDLE_MS)
 
+const describeDeletion = (survey: Survey, summary: RunSummary | null): string | null => {
+  const sets = listUnseenSets(survey, listCutOffSets(summary?.lines ?? []))
+  return summary === null || sets.length === 0 ? null : describeCutOffSets(sets, summary.path)
+}
+
 /**
  * Returns the run that has the lock, or else the latest recovery or restore of this cluster if it can be resumed.
  * `showsRestore` is true if the diagnosis has found an unfinished restore. The run of that restore is then preferred to
- * any later run.
+ * any later run. So is a run of any age that has left a StatefulSet deleted.
  */
 export const findOpenRun = (
   store: RunStore,
   lock: LockReading,
-  target: TargetIdentity,
+  survey: Survey,
   now: Instant,
   showsRestore = false,
 ): OpenRun | null => {
@@ -94,18 +103,32 @@ export const findOpenRun = (
     const { run, user, host } = lock.holder
     const state = { true: 'running', false: 'crashed', unknown: 'unknown' } as const
     const summary = store.list().includes(run) ? readRunSummary(store, run) : null
-    return { id: run, state: state[`${lock.alive}`], by: `${user}@${host}`, hasLock: true, summary }
+    return {
+      id: run,
+      state: state[`${lock.alive}`],
+      by: `${user}@${host}`,
+      hasLock: true,
+      summary,
+      deletion: describeDeletion(survey, summary),
+    }
   }
 
-  const summary = (showsRestore ? findResumableRestore(store, target) : null) ?? findLatestRecovery(store, target)
+  const { target } = survey
+  const latest = (showsRestore ? findResumableRestore(store, target) : null) ?? findLatestRecovery(store, target)
+  const hasChanged = ({ replayed, finished }: RunSummary) =>
+    replayed?.changed === true || finished?.outcome === 'recovered'
+  const lastChange = latest === null || hasChanged(latest) ? latest : findLatestRecovery(store, target, hasChanged)
+  const deletion = describeDeletion(survey, lastChange)
+  const summary = deletion === null ? latest : lastChange
   const last = summary?.lines.at(-1)
-  if (summary === null || last === undefined || !isStillOpen(summary, now, showsRestore)) return null
+  if (summary === null || last === undefined || (deletion === null && !isStillOpen(summary, now, showsRestore)))
+    return null
 
   // A journal without an end shows a crash only if the lock is known to be free. Also, an incomplete copy of a
   // colleague's journal may just lack the end.
   const stateWithoutEnd = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? stateWithoutEnd : 'stopped'
-  return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary }
+  return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary, deletion }
 }
 
 // The functions below decide whether to advise a resume.
@@ -175,7 +198,7 @@ export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'>
   readonly text: Message
 }
 
-const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string => {
+const describeRun = ({ id, state, by, summary, deletion }: OpenRun, now: Instant): string => {
   const subject = `${summary?.started?.scenario ?? id} by ${by}`
   const formatAge = (at: string): string => formatDuration(Math.round((now - parseInstant(at)) / 1000) * 1000)
   const [first, last] = [summary?.lines[0], summary?.lines.at(-1)]
@@ -184,6 +207,7 @@ const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string 
     const since = first === undefined ? '' : `, begun ${formatAge(first.at)} ago`
     return `${subject} is under way${since}${lastEvent?.type === 'gate.asked' ? ', and waits for an answer' : ''}`
   }
+  if (deletion !== null) return `${subject} is unfinished. ${deletion}`
   if (state === 'unknown') return `${subject} has not ended; kdr cannot see from here whether it still works`
   const ago = last === undefined ? '' : ` ${formatAge(last.at)} ago`
   const why = summary?.finished?.why
@@ -211,7 +235,9 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const resume = ['runs', 'resume', id]
   const wouldRepair = resumable !== null && repairsDiagnosis(resumable, diagnosis)
   const shouldResume =
-    wouldRepair && (canEndDifferently(resumable) || (diagnosis.verdict === 'healthy' && awaitsVerification(resumable)))
+    run.deletion !== null ||
+    (wouldRepair &&
+      (canEndDifferently(resumable) || (diagnosis.verdict === 'healthy' && awaitsVerification(resumable))))
 
   // The run may still be working, so advise no command before the operator has asked its owner.
   if (state === 'unknown') {

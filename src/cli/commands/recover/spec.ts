@@ -47,6 +47,7 @@ const SCENARIO_FLAGS = {
   '--if-stalled': defineScenarioFlag('ifStalled'),
   '--gone <ids>': { ...defineScenarioFlag('gone'), parse: parseGoneFlag },
   '--max-starts <n>': { ...defineScenarioFlag('maxStarts'), parse: createIntegerParser(1, 10_000) },
+  '--parallel-pods': defineScenarioFlag('parallelPods'),
   '--schemas <file>': defineScenarioFlag('schemas'),
   '--snapshot <paths>': defineScenarioFlag('snapshot'),
   '--group <name>': defineScenarioFlag('group'),

@@ -1,0 +1,48 @@
+// Finds in a journal the StatefulSets whose recreation was cut off. kdr saves the manifest right before it deletes one,
+// so from that line until the step has worked, the StatefulSet may be gone.
+
+import type { Survey } from '../model/survey.ts'
+import type { CutOffSet } from '../ports/world.ts'
+import type { JournalLine } from './journal.ts'
+
+const RECREATING_STEPS = ['free-ordinals', 'order-ordinals']
+export const CREATE_SETS_STEP = 'create-statefulset'
+
+export const nameManifestFile = (step: string, set: string): string => `${step}-${set}.json`
+
+/** A file whose name was taken has a number before its ending. An exact name wins, as a set may end in a number too. */
+const findSetOfFile = (step: string, sets: readonly string[], file: string): string | undefined =>
+  [file, file.replace(/-\d+\.json$/, '.json')].flatMap((each) =>
+    sets.filter((set) => each.endsWith(nameManifestFile(step, set))),
+  )[0]
+
+export const listCutOffSets = (lines: readonly JournalLine[]): readonly CutOffSet[] => {
+  const at = lines.findLastIndex((line) => line.type === 'step.intent' && RECREATING_STEPS.includes(line.step))
+  const [intent, later] = [lines[at], lines.slice(at + 1)]
+  if (intent?.type !== 'step.intent') return []
+  const provesExistence = (line: JournalLine) =>
+    (line.type === 'step.acted' || line.type === 'step.settled' || line.type === 'step.nothing') &&
+    (line.key === intent.key || line.step === CREATE_SETS_STEP)
+  if (later.some(provesExistence)) return []
+
+  const names = (intent.target as { readonly sets: readonly { readonly name: string }[] }).sets.map(({ name }) => name)
+  const files = later.flatMap((line) => (line.type === 'evidence.kept' ? [line.file] : []))
+  return names.flatMap((name) => {
+    const file = files.findLast((each) => findSetOfFile(intent.step, names, each) === name)
+    return file === undefined ? [] : [{ name, file }]
+  })
+}
+
+/** Leaves out the StatefulSets that the survey shows. */
+export const listUnseenSets = ({ members }: Survey, sets: readonly CutOffSet[]): readonly CutOffSet[] =>
+  sets.filter(
+    ({ name }) =>
+      !members.known ||
+      !members.value.some(
+        ({ workload }) => workload.known && workload.value?.kind === 'StatefulSet' && workload.value.name === name,
+      ),
+  )
+
+export const describeCutOffSets = (sets: readonly CutOffSet[], folder: string): string =>
+  `StatefulSet ${sets.map(({ name }) => name).join(', ')} may be DELETED: kdr was cut off while it recreated it. ` +
+  `A resume creates it from ${sets.map(({ file }) => `${folder}/${file}`).join(', ')}`

@@ -394,6 +394,8 @@ export interface ClusterNode {
   readonly isOutOfFiles?: true
   /** Set if a broker runs without serving, and has logged since its start that it does not reach the quorum. */
   readonly hasLostQuorum?: true
+  /** Set if a broker has loaded its logs, and has yet to complete its start. */
+  readonly logsLoadedAt?: Instant
   /** Set if its pod runs, but is not ready. */
   readonly isUnready?: true | undefined
   /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */

@@ -20,6 +20,9 @@ type LogSignalKind = LogSignal['kind']
 
 const STARTED_PATTERN = /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer nodeId=-?\d+\] Kafka Server started/
 
+/** Kafka counts the logs that it has loaded, after a clean stop as well as after a crash. */
+const LOADED_LOG_PATTERN = /Completed load of .{0,2000}(\(\d+\/\d+ (?:completed|loaded) in )/
+
 /** The signals that are not in `FAILURE_CAUSES`. The first match wins. */
 const EVENT_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
   // The broker's old registration still exists. With ZooKeeper that is /brokers/ids/N of the old session. With KRaft,
@@ -32,6 +35,7 @@ const EVENT_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
     'log-recovery',
     /Recovering unflushed segment (?!.*__cluster_metadata)|(?:Recovering \d+|Attempting recovery for all) logs (?:from|in) .{0,400} since no clean shutdown file/,
   ],
+  ['log-recovery', LOADED_LOG_PATTERN],
   ['started', STARTED_PATTERN],
   [
     'controlled-shutdown',
@@ -64,7 +68,8 @@ const MAX_MATCHED_CHARS = 10_000
 /** Kafka's hint for a wrong node id ends with removing all data. kdr does not pass it on. */
 const REMOVE_DATA_HINT_PATTERN = / If you moved your data, .*/
 
-const toQuote = (line: string): string => shortenLogLine(line.replace(REMOVE_DATA_HINT_PATTERN, ''))
+const toQuote = (line: string): string =>
+  shortenLogLine(line.replace(REMOVE_DATA_HINT_PATTERN, '').replace(LOADED_LOG_PATTERN, 'Completed load of … $1'))
 
 const toSignal = (kind: LogSignalKind, fullLine: string): LogSignal => {
   const line = toQuote(fullLine)
@@ -148,12 +153,15 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     // line, so the line is also the fatal one.
     if (findFailureCause(kind)?.onlyIfFatal && line.startsWith(UNCAUGHT_PREFIX)) signals.push(toSignal('fatal', line))
 
+    // Other threads go on loading after an error, and must not hide it as the last signal.
+    if (LOADED_LOG_PATTERN.test(line) && signals.some((signal) => signal.kind === 'fatal')) continue
+    if (kind === 'log-recovery') signals = signals.filter((signal) => signal.kind !== kind)
+
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) {
       const root = findRoot(lines, index)
       signals.push({ ...toSignal(kind, line), ...(root !== undefined && { root: toQuote(root) }) })
     } else if (kind === 'corrupt-data' && isNewDamage(signals, line)) signals.push(toSignal(kind, line))
-    else if (kind === 'log-recovery') signals[signals.length - 1] = toSignal(kind, line)
   }
   return signals
 }
@@ -237,15 +245,30 @@ const hasLostQuorum = (lines: readonly string[]): boolean => {
   return startedIndex >= findLast(PROCESS_START_PATTERN) && findLast(QUORUM_UNREACHED_PATTERN) > startedIndex
 }
 
+/** Returns when a broker finished loading its logs, unless it has completed its start since. */
+const findLoadEnd = (lines: readonly string[], now: Instant): Instant | undefined => {
+  const since = lines.findLastIndex((line) => STARTED_PATTERN.test(line) || PROCESS_START_PATTERN.test(line))
+  return listLogTimes(lines.slice(since + 1), RECOVERY_DONE_PATTERN, now).at(-1)
+}
+
 /** Finds what the log of a node that does not serve shows beside its signals. */
 const findLoggedErrors = (lines: readonly string[], node: ClusterNode, now: Instant): Partial<ClusterNode> => ({
   ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, now)),
   ...(isOutOfFiles(lines, node, now) && { isOutOfFiles: true }),
   ...(!isNodeDown(node) && hasLostQuorum(lines) && { hasLostQuorum: true }),
+  ...(!isNodeDown(node) && omitUndefined({ logsLoadedAt: findLoadEnd(lines, now) })),
 })
 
 const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
-  const { isOutOfFiles: _a, hasLostQuorum: _b, repeatedErrors: _c, servingErrors: _d, finalError: _e, ...rest } = node
+  const {
+    isOutOfFiles: _a,
+    hasLostQuorum: _b,
+    repeatedErrors: _c,
+    servingErrors: _d,
+    finalError: _e,
+    logsLoadedAt: _f,
+    ...rest
+  } = node
   return rest
 }
 
@@ -297,8 +320,8 @@ export const readLogSignals = async (
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) {
-        const { isOutOfFiles, hasLostQuorum, finalError } = findPrevious(node) ?? {}
-        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError }) }
+        const { isOutOfFiles, hasLostQuorum, finalError, logsLoadedAt } = findPrevious(node) ?? {}
+        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, logsLoadedAt }) }
       }
       const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
       const lines = await readNodeLog(context, node, tail)

@@ -77,7 +77,7 @@ describe('the interactive flow at a terminal', () => {
   it('says how to resume after Ctrl-C during a wait (exit 6), and recovers on resume', async () => {
     const { code, screen } = await typing(recover, [
       [QUESTION, 'y\r'],
-      [/waiting for kafka2 to register|kafka2 (runs|is recovering)/, '\u0003'],
+      [/waiting for kafka2 to register|kafka2 (runs|is loading)/, '\u0003'],
     ])
     expectExit({ code, screen }, 6)
     expect(screen).toContain('kdr runs resume')

@@ -145,6 +145,7 @@ export const drawNineBrokerCase = (seed: number): ChaosCase => {
   return drawChaosCase(seed, {
     shape: 'nine',
     incidents: [...before, pickRandom(random, ['many brokers', 'many brokers', 'power cut', 'blackout'] as const)],
+    scenario: 'multi-broker',
     advised: true,
     crash: random.next() < 0.3 ? random.between(1, 200) : null,
     options: { faults: { slowStart: { by: seconds(100), probability: 0.8, isRandom: true } } },

@@ -1,13 +1,18 @@
 // Replicas of terabytes: a broker that is back needs hours until they are in sync, and an operator's own reassignment
 // is still under way when kdr begins.
+
 import { describe, expect, it } from 'vitest'
+import { terminateSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { classifyFailure } from '../../src/judgement/brokers/classify-failure.ts'
 import { known } from '../../src/model/known.ts'
+import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { KafkaReader } from '../../src/ports/kafka.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
+import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -66,6 +71,20 @@ describe('a broker whose replicas take five hours to copy', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
+  it('is reported as slower than the producers if its lag grows', async () => {
+    const simulation = openSimulation({ topics: [ORDERS], faults: { slowCatchUp: { by: hours(5), times: 3 } } })
+    await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
+    await simulation.clock.sleep(seconds(30))
+    await write(simulation, 20)
+    const { deps, events } = composed(simulation, 30, { scenario: singleBrokerRunbook })
+    const observe: typeof deps.observe = (...args) => write(simulation, 2).then(() => deps.observe(...args))
+    const result = await executeRun({ ...deps, observe })
+    const finding = 'broker 2 copies more slowly than the producers write'
+    expect(events.some((event) => event.type === 'step.progress' && event.detail.includes(finding))).toBe(true)
+    expect(result.why).toContain(finding)
+    expect(result.why).not.toContain('no progress')
+  })
+
   it('is given up after five minutes in which nothing was copied', async () => {
     const { result } = await run(0)
     expect(result).toMatchObject({
@@ -75,6 +94,43 @@ describe('a broker whose replicas take five hours to copy', () => {
     expect(result.hint?.includes('check the network between broker 2')).toBe(true)
   })
 })
+
+describe.each(['zookeeper', 'kraft'] as const)(
+  'a %s broker that loads its logs for 40 min after a clean stop',
+  (mode) => {
+    const diagnoseAfter = async (lines: readonly string[], silence: number) => {
+      const simulation = openSimulation({ mode, topics: [ORDERS], faults: { slowStart: { by: hours(1) } } })
+      const { state, clock } = simulation
+      const node = state.broker(2)!
+      terminateSimNode(state, node)
+      await clock.sleep(minutes(1))
+      getDisasters(simulation).revive(node.name)
+      await clock.sleep(minutes(40))
+      node.log.push(
+        ...lines.map((line) => `[${new Date(clock.now()).toISOString()}] INFO ${line} (kafka.log.LogManager)`),
+      )
+      await clock.sleep(silence)
+      return classifyFailure(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT), 2)
+    }
+    const counted = [11, 16].map(
+      (count) =>
+        `Completed load of Log(dir=/data/${'t'.repeat(400)}-0) with 1 segments in 8ms (${count}/60 completed in /data)`,
+    )
+    const loaded = [...counted, 'Loaded 60 logs in 2400000ms']
+
+    it('is left running while it counts them up', async () => {
+      expect(await diagnoseAfter(counted, seconds(5))).toMatchObject({
+        restart: 'wait',
+        because: expect.stringContaining('16/60'),
+      })
+    })
+
+    it('then has the usual time to register', async () => {
+      expect(await diagnoseAfter(loaded, minutes(1))).toMatchObject({ restart: 'wait' })
+      expect(await diagnoseAfter(loaded, minutes(3))).toMatchObject({ restart: 'yes' })
+    })
+  },
+)
 
 describe('a reassignment that the operator has started', () => {
   /** Broker 4 is lost, and the operator has started to move one partition `to` other brokers. */

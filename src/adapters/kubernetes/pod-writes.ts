@@ -231,7 +231,7 @@ export const getPodStartProgress = (
 // The code below starts a node. It makes sure that the StatefulSet includes the node's ordinal, and that no old pod is
 // in its place. The controller and the kubelet do the rest.
 
-/** Long enough to attach volumes and pull images. */
+/** After this time, a pod that still attaches a volume is left to the step's own wait, which shows the reason. */
 const START_TIMEOUT_MS: Millis = 120_000
 /**
  * Matches the reasons for which a pod will not start. kdr still waits `STUCK_TIMEOUT_MS`, in case the status is
@@ -298,7 +298,10 @@ const waitForPodStart = async (
   })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
   const { started, waits } = getPodStartProgress(last.pod, before)
-  if (!started) throw notStartedError(client, name, waits, last.waited)
+  const isBeingCreated =
+    last.pod !== null &&
+    /^(?:ContainerCreating|PodInitializing)$/.test(getMainContainerStatus(last.pod)?.state?.waiting?.reason ?? '')
+  if (!started && (!isBeingCreated || stuckSince !== null)) throw notStartedError(client, name, waits, last.waited)
 }
 
 /**

@@ -45,8 +45,8 @@ export interface BrokerStatus {
 }
 
 /**
- * A broker that has run for less than this and is not registered is still starting. Log recovery may take longer, and
- * its log shows it.
+ * A broker that has run for less than this and is not registered is still starting. Loading its logs may take longer,
+ * which its log shows. The time then counts again from the end of the loading.
  */
 export const BROKER_STARTUP_MS = minutes(2)
 
@@ -115,7 +115,7 @@ const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undef
 
 type BrokerStateReason = Omit<BrokerStatus, 'evidence'>
 
-/** Whether the log shows a recovery. If the log is unread, the question before a stop says that there may be one. */
+/** Whether the broker loads or recovers its logs. If its log is unread, the question before a stop says that it may. */
 const isRecoveringLogs = (node: ClusterNode): boolean => {
   if (!node.signals.known) return false
   const kinds = node.signals.value.map((signal) => signal.kind)
@@ -163,7 +163,8 @@ export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: Cl
 const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode): BrokerStateReason => {
   const name = `broker ${broker.id} (${node.name})`
   const uptime = computeUptime(survey, node)
-  const isJustStarted = uptime !== null && uptime < BROKER_STARTUP_MS
+  const sinceLoading = survey.takenAt - (node.logsLoadedAt ?? Number.NEGATIVE_INFINITY)
+  const isJustStarted = uptime !== null && Math.min(uptime, sinceLoading) < BROKER_STARTUP_MS
   if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
     if (broker.uninformed !== true || uptime === null)
       return { status: 'up', because: `${name} runs, is registered and answers` }
@@ -177,7 +178,7 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork')
     return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
   if (isUnregistered(survey, broker)) {
-    if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is recovering its logs` }
+    if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is loading its logs` }
     const hasServed = isKnownTrue(broker.reachable) && node.hasLostQuorum === true
     if (isJustStarted && !hasServed)
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }

@@ -63,8 +63,8 @@ export const getLastLogSignal = (node: ClusterNode | undefined): string | undefi
   node && (findExitCause(node) ?? valueForDisplay(node.signals, []).at(-1)?.line)
 
 /**
- * Returns the broker's newest log line about log recovery, as a sign of progress. After a crash, a broker first
- * recovers its logs, which may take hours.
+ * Returns the broker's newest log line about the loading of its logs, as a sign of progress. After a crash, that may
+ * take hours.
  */
 export const findLogRecoveryActivity = ({ signals }: ClusterNode): { readonly activity?: string } =>
   omitUndefined({ activity: valueOrSafeChoice(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
@@ -132,7 +132,7 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
   const detail =
     recovery.activity === undefined
       ? compact([`waiting for ${name} to register`, describeRepeatedError(node)]).join('; ')
-      : `${name} is recovering its logs: ${recovery.activity}`
+      : `${name} is loading its logs: ${recovery.activity}`
   return { state: 'under-way', detail, ...recovery }
 }
 

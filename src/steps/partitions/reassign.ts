@@ -5,6 +5,7 @@
 // A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
 // A survey is "projected" if a dry run has only predicted it. `gone` lists the brokers that the operator has given up,
 // which the texts also call lost.
+
 import { unique } from '../../collections.ts'
 import {
   act,
@@ -21,6 +22,7 @@ import { findMissedFact, findUnknownStatus } from '../../judgement/brokers/statu
 import { buildRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
   formatReplicaMove,
   listRunningMovesAway,
@@ -43,6 +45,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
+import type { Millis } from '../../units.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { type PlannedThrottle, planThrottles } from './throttle.ts'
@@ -150,7 +153,8 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
 const MOVE_WAIT_ASPECTS = ['members', 'brokers', 'partitions', 'reassigning', 'lagging', 'stalls'] as const
 
 /** Returns a function that adds the new replicas which do not catch up, and their causes, to a step's progress. */
-const createMoveStallReporter = () => {
+const createMoveStallReporter = (timeout: Millis) => {
+  const reportGrowingLag = createGrowingLagReporter(timeout)
   // `false` means that the run was not started for stuck replicas, so a replica gets more time to make progress.
   const detectStalls = createStallDetector(false)
   return (now: Survey, moves: readonly ReplicaMove[], progress: StepProgress): StepProgress => {
@@ -160,14 +164,15 @@ const createMoveStallReporter = () => {
     // long.
     const isStalled = ({ cause, timedOutAfter }: ReplicaStall) => cause !== 'throttle' || timedOutAfter !== undefined
     const stalls = detectStalls(now).filter((stall) => isAwaited(stall) && isStalled(stall))
-    return reportStalls(now, progress, stalls, isAwaited)
+    return reportGrowingLag(now, reportStalls(now, progress, stalls, isAwaited))
   }
 }
 
 export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
   /** The partitions that the controller has refused to move in this process, with its errors. */
   let refused: ReadonlyMap<string, string> = new Map()
-  const addStalls = createMoveStallReporter()
+  const deadline = minutes(600)
+  const addStalls = createMoveStallReporter(deadline)
   return act<ReplicaMovePlan>({
     id: 'move-replicas',
     title: 'Move the replicas',
@@ -175,7 +180,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     why: 'Until every partition has all its replicas again, the next failure can lose records.',
     effect: 'change',
     aspects: MOVE_WAIT_ASPECTS,
-    budget: { expected: minutes(10), deadline: minutes(600) },
+    budget: { expected: minutes(10), deadline },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
     resolve: async (world) => {
       const now = await world.survey(MOVE_ASPECTS)
@@ -278,13 +283,14 @@ const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: reado
 
 /** Builds the step that waits for the reassignments which were already moving replicas off the brokers in `gone`. */
 export const waitForRunningMoves = (gone: readonly number[]): Step => {
-  const addStalls = createMoveStallReporter()
+  const deadline = minutes(60)
+  const addStalls = createMoveStallReporter(deadline)
   return waitFor<Pick<ReplicaMovePlan, 'moves'>>({
     id: 'await-moves',
     title: 'Wait for reassignments that were already under way',
     why: 'These reassignments already move replicas off the lost brokers. kdr does not replace them.',
     aspects: MOVE_WAIT_ASPECTS,
-    budget: { expected: minutes(10), deadline: minutes(60) },
+    budget: { expected: minutes(10), deadline },
     resolve: async (world) => {
       if (gone.length === 0) return { nothing: 'no broker is given up' }
       const now = await world.survey(RUNNING_MOVE_ASPECTS)

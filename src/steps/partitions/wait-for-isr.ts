@@ -27,6 +27,7 @@ import {
   isOutOfService,
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
 import {
   hasRepairs,
   planReplicaRepairs,
@@ -97,6 +98,7 @@ interface ReplicaWaitResult {
  * The maximum number of repair rounds. Each round tries a new repair, so only a cause that keeps returning reaches it.
  */
 const MAX_REPAIR_ROUNDS = 20
+const CATCH_UP_TIMEOUT_MS = minutes(60)
 
 const projectAllInSync = (now: Survey): Survey =>
   valueOrSafeChoice(now.brokers, []).reduce(
@@ -143,6 +145,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     }
 
     const detectStalls = createDetector()
+    const reportGrowingLag = createGrowingLagReporter(CATCH_UP_TIMEOUT_MS)
     let lastResult: ReplicaWaitResult | null = null
 
     /** Returns the repairs that ended the wait. If the wait ended unfinished, it plans them from a new survey. */
@@ -168,7 +171,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       ],
       awaitsIsr: true,
       waitsFor: round === 0 ? wait.waitsFor : undefined,
-      budget: { expected: minutes(5), deadline: minutes(60) },
+      budget: { expected: minutes(5), deadline: CATCH_UP_TIMEOUT_MS },
       resolve: async () => {
         // This call throws if the earlier step has no result yet.
         wait.needs.value()
@@ -182,7 +185,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       },
       done: (now) => {
         lastResult = judge(now, detectStalls)
-        return lastResult.progress
+        return reportGrowingLag(now, lastResult.progress)
       },
     })
 

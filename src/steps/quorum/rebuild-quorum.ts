@@ -420,7 +420,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
     effect: 'restart',
     recheckOnResume: true,
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(30), deadline: minutes(10) },
+    budget: { expected: seconds(30), deadline: minutes(12) },
     guards: [noToolManagesStatefulSetGuard(), rebuiltDisksGuard()],
     raiseEffect: ({ unpause }) => (unpause.length > 0 ? 'change' : 'restart'),
     resolve: async (world) => {

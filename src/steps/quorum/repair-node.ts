@@ -326,7 +326,7 @@ export const startQuorumNode = (
     brief: true,
     why: 'These nodes have the metadata of the cluster on their disks. An empty node copies it from the others.',
     aspects: [...QUORUM_ASPECTS, 'signals'],
-    budget: { expected: seconds(30), deadline: minutes(6) },
+    budget: { expected: seconds(30), deadline: minutes(12) },
     guards: [
       ...quorumStartGuards<QuorumNodeTarget>(),
       recordLossOnNodesGuard(inputs.disks.facts, (_, { member, besides }) => [member, ...besides]),
@@ -411,7 +411,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
     brief: true,
     why: 'kdr continues with the next node only when this one serves and is in sync with its leader.',
     aspects: [...QUORUM_ASPECTS, 'signals'],
-    budget: { expected: seconds(20), deadline: minutes(6) },
+    budget: { expected: seconds(20), deadline: minutes(12) },
     resolve: async (world) => {
       const now = await world.survey(QUORUM_ASPECTS)
       if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(now, member) }

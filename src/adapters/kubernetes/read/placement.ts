@@ -172,7 +172,7 @@ const explainUnschedulable = (
  * How long attaching a volume may take. It must first be detached from its old Kubernetes node, which waits for the old
  * pod to end, and 6 min more if that Kubernetes node is dead.
  */
-const ATTACH_TIMEOUT_MS: Millis = minutes(8)
+const ATTACH_TIMEOUT_MS: Millis = minutes(10)
 const ATTACH_FAILED_REASON = 'FailedAttachVolume'
 
 /**

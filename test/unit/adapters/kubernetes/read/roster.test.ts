@@ -442,12 +442,12 @@ describe('explaining why a pod is not created or started', () => {
     expect(waitingOf(creating, 'kafka-2', events)).toMatchObject({ value: { reason: 'ContainerCreating' } })
   })
 
-  it('treats a Multi-Attach error as a normal wait for 8 min, and as a failure after that', () => {
+  it('treats a Multi-Attach error as a normal wait for 10 min, and as a failure after that', () => {
     const message = 'Multi-Attach error for volume "pv-7" Volume is already exclusively attached to one node'
     const timedOut = 'Unable to attach or mount volumes: timed out waiting for the condition'
     const events = told(warning('FailedAttachVolume', message))
-    expect(waitingOf(creating, 'kafka-2', events, 7)).toMatchObject({ value: { reason: 'Attaching', message } })
-    expect(waitingOf(creating, 'kafka-2', events, 9)).toMatchObject({
+    expect(waitingOf(creating, 'kafka-2', events, 9)).toMatchObject({ value: { reason: 'Attaching', message } })
+    expect(waitingOf(creating, 'kafka-2', events, 11)).toMatchObject({
       value: { reason: 'FailedAttachVolume', message },
     })
     const both = told(warning('FailedAttachVolume', message), warning('FailedMount', timedOut))

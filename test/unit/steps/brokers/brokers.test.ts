@@ -1,4 +1,5 @@
 // What the steps about a broker make of surveys: facts that changed since the decision change the step.
+
 import { describe, expect, it } from 'vitest'
 import type { Step, WriteStep } from '../../../../src/engine/step.ts'
 import { unfoldLogLine } from '../../../../src/model/formats/log-lines.ts'
@@ -6,6 +7,7 @@ import { unknown } from '../../../../src/model/known.ts'
 import type { Diagnosis, Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
+import { watchArrivals } from '../../../../src/steps/brokers/arrivals.ts'
 import { type FailedBroker, resolveFailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
 import {
   checkBrokerRejoined,
@@ -144,17 +146,17 @@ describe('the start of a failed broker', () => {
 
   it('is not tried again within a multi-broker run if the broker has crashed again with the same error', async () => {
     const own = { ...from, from: { ...from.from, step: {} as Step } }
-    const step = startFailedBroker({ ...own, continueOnFailure: true }) as WriteStep<unknown> & Step
+    const step = startFailedBroker({ ...own, arrivals: watchArrivals() }) as WriteStep<unknown> & Step
     const found = await resolve(step, died)
     if ('target' in found) await step.act(world, found.target, NO_ABORT)
-    expect(await resolve(startFailedBroker({ ...own, continueOnFailure: true }), later)).toMatchObject({
+    expect(await resolve(startFailedBroker({ ...own, arrivals: watchArrivals() }), later)).toMatchObject({
       nothing: expect.stringContaining('died again'),
     })
     // Alone, or in the next run, it is asked again.
     expect(await resolve(startFailedBroker(own), later)).toHaveProperty('target')
     expect(
       await resolve(
-        startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, continueOnFailure: true }),
+        startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, arrivals: watchArrivals() }),
         later,
       ),
     ).toHaveProperty('target')

@@ -252,9 +252,11 @@ export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
   return readLabStatus(name, home)
 }
 
-const chooseProfile = ({ standby, isSingleBroker, profile = 'tidy' }: LabUpOptions): LabProfileSpec => {
+const chooseProfile = ({ standby, isSingleBroker, brokerIds, profile = 'tidy' }: LabUpOptions): LabProfileSpec => {
   if (standby !== undefined) return buildPairProfile(standby.brokers)
-  return isSingleBroker ? SINGLE_BROKER_PROFILE : LAB_PROFILE_SPECS[profile]
+  return isSingleBroker
+    ? SINGLE_BROKER_PROFILE
+    : { ...LAB_PROFILE_SPECS[profile], ...(brokerIds && { ids: brokerIds }) }
 }
 
 /** Fetches what the lab needs, and claims its ports. */

@@ -38,6 +38,8 @@ export interface LabUpOptions extends LabTask {
   readonly profile?: LabProfile
   /** `combined`: KRaft brokers are also the voters. Default: by the profile. */
   readonly controllers?: LabControllerMode
+  /** Broker ids in place of the profile's, at most nine. It works only with processes. */
+  readonly brokerIds?: readonly number[]
   /** Starts one broker in place of the profile's, to try out a real backup. It works only with processes. */
   readonly isSingleBroker?: true
   /** The services in addition to the brokers and their quorum. Connect is available only in Docker. */

@@ -234,6 +234,27 @@ describe('scaling and recreating workloads', () => {
     })
   })
 
+  it('creates a deleted StatefulSet from its saved manifest, and leaves an existing one alone', async () => {
+    const kept: string[] = []
+    const recreate = async () =>
+      workloads.recreate(
+        { name: 'kafka', version: await readSpecVersion('kafka') },
+        { podManagementPolicy: 'Parallel', replicas: 3 },
+        (manifest) => kept.push(manifest),
+        newDeadline(),
+      )
+    await recreate()
+    await workloads.createOrdered(kept[0] ?? '', newDeadline())
+    expect((await readStatefulSet('kafka')).spec?.podManagementPolicy).toBe('Parallel')
+
+    const pod = await readUid('kafka-2')
+    kubectl('-n', NAMESPACE, 'delete', 'statefulset', 'kafka', '--cascade=orphan', '--wait=false')
+    await workloads.createOrdered(kept[0] ?? '', newDeadline())
+    expect((await readStatefulSet('kafka')).spec).toMatchObject({ podManagementPolicy: 'OrderedReady', replicas: 3 })
+    await waitForSettled('kafka')
+    expect(await readUid('kafka-2')).toBe(pod)
+  })
+
   it('deletes nothing if the API server would reject the new StatefulSet', async () => {
     const kept: string[] = []
     const change = { podManagementPolicy: 'Sideways' as 'Parallel', replicas: 3 }

@@ -13,6 +13,8 @@ import { expectNoRecordLost, NODE_IDS, runRecover, type TestLab } from './test-l
 
 interface PowerCutOptions<Lab> {
   readonly partitions: number
+  /** The number of brokers, if it is not three. Only the partitions of broker 1 are then cut, so that others start together. */
+  readonly brokers?: number
   /** Resolves when no node runs. */
   readonly cutPower: (lab: Lab) => Promise<unknown>
   /** Runs a shell script in the log directory of a stopped broker. */
@@ -30,16 +32,16 @@ const WAIT_MS = 600_000
 const CHECKPOINT_MS = 7000
 
 /** Brokers that create so many logs may answer too late, so every call is retried. That may write a value twice. */
-const writeRecords = async ({ clients: { kafka, rows } }: TestLab, ids: readonly number[]): Promise<void> => {
-  const assignments = ids.map((id) => NODE_IDS.map((broker) => ((broker + id) % 3) + 1))
+const writeRecords = async ({ clients: { kafka, rows } }: TestLab, assignments: readonly number[][]): Promise<void> => {
   const create = async () =>
     (await rows()).some(({ topic }) => topic === TOPIC) ||
     kafka.createTopic(TOPIC, assignments, { 'min.insync.replicas': '2' }, newDeadline()).then(() => true)
   await waitUntil('the topic exists', create, WAIT_MS)
-  const all = ids.map((partition) => ({ topic: TOPIC, partition }))
-  for (const broker of NODE_IDS) {
+  const all = assignments.map((_, partition) => ({ topic: TOPIC, partition }))
+  for (const broker of unique(assignments.flat())) {
+    const own = all.filter(({ partition }) => assignments[partition]?.includes(broker))
     const answers = async () =>
-      (await kafka.offsets({ kind: 'local-end', broker }, all, newDeadline())).every(({ offset }) => offset.known)
+      (await kafka.offsets({ kind: 'local-end', broker }, own, newDeadline())).every(({ offset }) => offset.known)
     await waitUntil(`broker ${broker} has every partition`, answers, WAIT_MS)
   }
   await waitUntil('full ISR', async () => areAllInSync(await rows()), WAIT_MS)
@@ -60,18 +62,22 @@ const buildCutScript = (ids: readonly number[]): string =>
 
 export const testPowerCut = <Lab extends TestLab>(
   getLab: () => Lab,
-  { partitions, cutPower, runOnDisk, powerUp, steps }: PowerCutOptions<Lab>,
+  { partitions, brokers = 3, cutPower, runOnDisk, powerUp, steps }: PowerCutOptions<Lab>,
 ): void => {
   it(`brings back every record of ${partitions} partitions after a power cut, with a single kdr command`, async () => {
     const lab = getLab()
     const { kafka, rows } = lab.clients
     const ids = Array.from({ length: partitions }, (_, id) => id)
-    await writeRecords(lab, ids)
+    const assignments = ids.map((id) => NODE_IDS.map((broker) => ((broker + id) % brokers) + 1))
+    await writeRecords(lab, assignments)
     await sleep(CHECKPOINT_MS)
     await cutPower(lab)
-    const wholeOn = ids.map((id) => NODE_IDS[id] ?? randomInt(1, 4))
-    for (const broker of NODE_IDS)
-      await runOnDisk(lab, broker, buildCutScript(ids.filter((id) => wholeOn[id] !== broker)))
+    const cutOn = assignments.map((replicas, id) => {
+      const whole = replicas.toSorted()[id < 3 ? id : randomInt(3)]
+      return replicas.includes(1) ? replicas.filter((broker) => broker !== whole) : []
+    })
+    for (const broker of unique(cutOn.flat()))
+      await runOnDisk(lab, broker, buildCutScript(ids.filter((id) => cutOn[id]?.includes(broker))))
     await powerUp?.(lab)
 
     const start = performance.now()
@@ -89,6 +95,7 @@ export const testPowerCut = <Lab extends TestLab>(
     // 9: after a power cut, no disk can show that nothing was lost.
     expect([0, 9], JSON.stringify(events.at(-1)) + result.err).toContain(result.code)
     expect(changes.map(({ step }) => step)).toEqual(expect.arrayContaining([...steps]))
+    if (brokers > 3) expect(story, 'some brokers start together').toContain(' is starting')
     expect(story).not.toContain('NOT COPIED')
 
     await waitUntil('full ISR', async () => areAllInSync(await rows()), WAIT_MS)

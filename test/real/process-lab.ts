@@ -1,6 +1,8 @@
 // A lab of processes, for the scenario suites of test/lab.
+
 import path from 'node:path'
 import { startLab } from '../../src/lab/lifecycle.ts'
+import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
@@ -23,12 +25,19 @@ export const openProcessTestLab = async (
 ): Promise<ProcessTestLab> => toTestLab(await startProcessLab(name, kafka, flags), kafka)
 
 /** Three nodes of Kafka 4 that are both broker and controller. */
-export const openCombinedTestLab = async (name: string): Promise<ProcessTestLab> => {
+export const openCombinedTestLab = (name: string): Promise<ProcessTestLab> =>
+  openCustomTestLab(name, { kafka: '4', controllers: 'combined' })
+
+/** Starts a lab for which `kdr lab up` has no flags. */
+export const openCustomTestLab = async (
+  name: string,
+  options: Pick<LabUpOptions, 'kafka' | 'controllers' | 'brokerIds'>,
+): Promise<ProcessTestLab> => {
   const sandbox = createSandbox()
   const folders = { home: getSandboxLabs(sandbox), cache: KDR_CACHE_FOLDER, kafkaHome: null }
   const task = { progress: () => {}, signal: new AbortController().signal }
-  await startLab({ name, platform: 'process', kafka: '4', controllers: 'combined', ...folders, ...task })
-  return toTestLab({ sandbox, name, clients: openLabClients(sandbox, name) }, '4')
+  await startLab({ name, platform: 'process', ...options, ...folders, ...task })
+  return toTestLab({ sandbox, name, clients: openLabClients(sandbox, name) }, options.kafka)
 }
 
 const toTestLab = async (

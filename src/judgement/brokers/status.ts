@@ -304,6 +304,17 @@ export const findUnknownStatus = (survey: Survey, ids: readonly number[]): Unrea
     : { unknown: `kdr cannot tell whether broker ${id} is up: ${getBrokerStatus(survey, id).because}` }
 }
 
+/** Names the first of these brokers that is registered and may run, but has missed an answer. Null if there is none. */
+export const findMissedPing = (survey: Survey, ids: readonly number[]): UnreadFact | null => {
+  const id = ids.find((each) => {
+    const broker = findBrokerById(survey, each)
+    const isSilent =
+      broker !== undefined && isKnownTrue(broker.registered) && isUnknownBecause(broker.reachable, 'timeout')
+    return isSilent && ['starting', 'unknown'].includes(getBrokerStatus(survey, each).status)
+  })
+  return id === undefined ? null : { unknown: `broker ${id} is registered, but has not answered` }
+}
+
 /**
  * Names a fact that is unread although a broker is up that could have given it, or returns null. A task that must also
  * work while every broker is down uses this, so that one missed answer does not become a lasting decision.

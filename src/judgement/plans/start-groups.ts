@@ -7,7 +7,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { findConnectionFailure, isBrokerUp, listHostedPartitions } from '../brokers/status.ts'
 import { getDiskFitness } from '../guards/partitions.ts'
-import { compareReplicas, type ReplicaComparison, type ReplicaFacts } from '../loss/compare-replicas.ts'
+import { compareLogEnds, compareReplicas, type ReplicaComparison, type ReplicaFacts } from '../loss/compare-replicas.ts'
 import { listContestedCopies } from '../loss/folder-identity.ts'
 import { lacksTieredEpochs } from '../loss/tiering.ts'
 import { listDamageLines } from '../survey-views.ts'
@@ -23,12 +23,16 @@ export interface GroupedStart extends PlannedBrokerStart {
 
 type PartitionSurvey = SurveyWith<'brokers' | 'partitions'>
 
-/** Whether every replica that Kafka may elect is known to have all records. */
+/**
+ * Whether every replica that Kafka may elect is known to have all records, even those that seem unacknowledged. They
+ * seem so on a disk from a snapshot too, which only the leaders of other partitions reveal, once they are back.
+ */
 const isEveryElectableWhole = (now: Survey, compared: ReplicaComparison): boolean => {
-  const { eligible, whole, unread, missing } = compared
+  const { eligible, copies, whole, unread, missing } = compared
   if (eligible === null || unread.length > 0 || missing > 0 || listContestedCopies(compared).length > 0) return false
+  const longest = whole.filter((copy) => copies.every((other) => compareLogEnds(other, copy) <= 0))
   return eligible.every((id) =>
-    whole.some((copy) => copy.broker === id && copy.damage === null && !lacksTieredEpochs(now, copy)),
+    longest.some((copy) => copy.broker === id && copy.damage === null && !lacksTieredEpochs(now, copy)),
   )
 }
 

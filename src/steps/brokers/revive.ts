@@ -23,6 +23,7 @@ import {
 import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
 import {
   findMissedFact,
+  findMissedPing,
   findUnknownStatus,
   getBrokerStatus,
   isBrokerUp,
@@ -360,7 +361,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const brokers = left.map(describeStart)
       if (isProjected(now)) return { target: { brokers } }
       const ids = left.map(({ broker }) => broker)
-      const unread = findUnknownStatus(now, ids)
+      const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
       // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.

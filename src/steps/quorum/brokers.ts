@@ -17,7 +17,13 @@ import {
   type StepResolution,
   waitFor,
 } from '../../engine/step.ts'
-import { getBrokerStatus, hasQuorum, isBrokerUp, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import {
+  findMissedPing,
+  getBrokerStatus,
+  hasQuorum,
+  isBrokerUp,
+  isBrokerWithoutNode,
+} from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
@@ -360,6 +366,8 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       if (isProjected(now)) return { target: { left } }
 
       const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
+      const unread = findMissedPing(now, ids)
+      if (unread !== null) return unread
       const blocked = advise`the quorum is back, but not every broker: ${joinAdvice(left, '; ')}`
       // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, or elect leaders.
       // `next` has the words of the command that the diagnosis recommends, such as `recover disk-full`.

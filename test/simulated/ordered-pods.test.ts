@@ -98,7 +98,8 @@ describe.each(['Parallel', 'OrderedReady'])('a recreation as %s that is cut off 
       options: { parallelPods: true },
       write: { ...write, platform: { ...write.platform, workloads: { ...workloads, recreate } } },
     })
-    return { simulation: simulation.reboot(), result, path: `${simulation.store.find(result.run).path}/${file}` }
+    const path = `${simulation.store.find(result.run).path}/${file}`
+    return { simulation: simulation.reboot(), result, path }
   }
 
   it('is named by the ending and by a later diagnosis, and a resume creates the StatefulSet', async () => {

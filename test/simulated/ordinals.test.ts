@@ -56,15 +56,18 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(detail(events, 'check-order')).toMatch(
         /kafka-2 \(broker 3\) waits until kafka-0 \(ScaledDown\), kafka-1 \(ScaledDown\) are ready/,
       )
-      expect(detail(events, 'order-ordinals')).toContain('in order')
+      expect(simulation.state.statefulSets.find(({ name }) => name === 'kafka')?.ordered).toBe(true)
       expect(listViolations(simulation)).toEqual([])
       const mine = simulation.world.effects
         .filter(({ by, what }) => by === 'kdr' && ['start', 'recreate', 'look'].includes(what))
         .map(({ what, target }) => `${what} ${target}`)
       expect(mine.slice(0, 3).sort()).toEqual(['look kafka-0', 'look kafka-1', 'look kafka-2'])
-      expect(mine[3]).toBe('recreate kafka')
-      expect(mine.at(-1)).toBe('recreate kafka')
-      if (mode === 'zookeeper') expect(mine[4]).toBe('start kafka-2')
+      // With KRaft, the partitions allow the order 0, 1, 2.
+      expect(mine.slice(3)).toEqual(
+        mode === 'kraft'
+          ? ['start kafka-0', 'start kafka-1', 'start kafka-2']
+          : ['recreate kafka', 'start kafka-2', 'start kafka-0', 'recreate kafka'],
+      )
     })
 
     it('inspects every disk, although each inspection takes 14 minutes', async () => {

@@ -1,7 +1,10 @@
 // An OrderedReady StatefulSet whose own order is safe, and a recreation that is cut off half-way.
+
 import { describe, expect, it } from 'vitest'
 import { updateStatefulSet } from '../../src/adapters/simulated/lifecycle.ts'
 import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open-run.ts'
+import { resolveClusterAddresses } from '../../src/cli/wiring/cluster-addresses.ts'
+import type { ChosenCluster } from '../../src/cli/wiring/cluster-names.ts'
 import { KdrError } from '../../src/errors.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -118,6 +121,25 @@ describe.each(['Parallel', 'OrderedReady'])('a recreation as %s that is cut off 
     const resumed = (await recoverBrokers(simulation, { resume: result.run })).result
     expect(resumed.outcome, resumed.why).toBe('recovered')
     expect(getSet(simulation)).toMatchObject({ isDeleted: false, ordered: true, replicas: 3 })
+  })
+
+  it('lets kdr open the cluster although no broker has an address', async () => {
+    const { simulation } = await cutOff()
+    const settings = {
+      bootstrap: [],
+      zookeeper: [],
+      platform: { kind: 'kubernetes', namespace: 'kafka', selectors: {} },
+    }
+    const chosen = { name: 'prod', kind: 'found', settings } as unknown as ChosenCluster
+    const open = ({ store }: Simulation) =>
+      resolveClusterAddresses(
+        { ...chosen, deployment: [], readSavedWorkloads: async () => [], openLocalRuns: async () => store },
+        { ...simulation.ports.platform, members: async () => [] },
+        minutes(5),
+        NO_ABORT,
+      )
+    expect(await open(simulation)).toMatchObject({ endpoints: [] })
+    await expect(open(openSimulation())).rejects.toMatchObject({ code: 'no-bootstrap' })
   })
 
   it('stops a resume on a machine that lacks the manifest', async () => {

@@ -66,7 +66,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(mine.slice(3)).toEqual(
         mode === 'kraft'
           ? ['start kafka-0', 'start kafka-1', 'start kafka-2']
-          : ['recreate kafka', 'start kafka-2', 'start kafka-0', 'recreate kafka'],
+          : ['recreate kafka', 'start kafka-2', 'start kafka-1', 'start kafka-0', 'recreate kafka'],
       )
     })
 

@@ -7,9 +7,11 @@ import { KdrError, usageError } from '../../errors.ts'
 import { findUnknownNodeRoles, formatRolesHint } from '../../judgement/unknown-roles.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { known, valueOrSafeChoice } from '../../model/known.ts'
-import { type ClusterNode, isNodeDown, type NodeRole } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, isSameCluster, type NodeRole } from '../../model/node.ts'
+import { isRunOfScenario } from '../../model/run-id.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
+import type { RunStore } from '../../ports/run-store.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
@@ -21,6 +23,7 @@ import type { SavedNodeReader } from './saved-nodes.ts'
 export interface NodeSources {
   readonly deployment: readonly string[]
   readonly readSavedWorkloads: SavedNodeReader
+  readonly openLocalRuns: () => Promise<RunStore>
 }
 
 /**
@@ -39,6 +42,24 @@ const listPlannedNodes = async (
         deployment,
         readSavedWorkloads,
       )
+
+/**
+ * Whether a run of this machine may have left a StatefulSet of this cluster deleted. Its brokers then have no address,
+ * and yet kdr must open the cluster, to say so and to resume that run.
+ */
+const hasCutOffSet = async ({ openLocalRuns }: NodeSources, platform: PlatformReader, signal: AbortSignal) => {
+  const [store, { listCutOffSets }, { readRunSummary }] = await Promise.all([
+    openLocalRuns(),
+    import('../../engine/cut-off-sets.ts'),
+    import('../../report/history.ts'),
+  ])
+  for (const run of store.list().filter((id) => isRunOfScenario(id, 'multi-broker'))) {
+    const { started, lines } = readRunSummary(store, run)
+    if (started === null || listCutOffSets(lines).length === 0) continue
+    if (isSameCluster(await platform.identity(signal), started.identity)) return true
+  }
+  return false
+}
 
 /**
  * Returns the configured addresses of brokers and ZooKeeper, or else those that the platform's nodes advertise. The
@@ -78,7 +99,11 @@ export const resolveClusterAddresses = async (
   // A Kubernetes operator such as Strimzi declares the listener's addresses even before it has created the brokers.
   const declared = platform.listener?.current() ? platform.listener.listAddresses() : null
   const endpoints = bootstrap.length > 0 ? bootstrap : (declared ?? listAddressesOf('broker'))
-  if (endpoints.length > 0 || declared !== null)
+  if (
+    endpoints.length > 0 ||
+    declared !== null ||
+    (planned !== null && (await hasCutOffSet(sources, platform, signal)))
+  )
     return {
       endpoints,
       nodes,

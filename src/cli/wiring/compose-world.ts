@@ -272,7 +272,12 @@ export const composeWorld = async (
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []
   const requestTimeout = computeRequestTimeout(chosen.settings.platform.kind, timeoutFlag)
   const listeners = createListenerChoice(chosen.settings)
-  const sources = { deployment, readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout) }
+  const sources = {
+    deployment,
+    readSavedWorkloads: openSavedWorkloads(invocation, chosen.settings, requestTimeout),
+    openLocalRuns: async () =>
+      (await import('../../adapters/system/run-store.ts')).createFileRunStore(resolveStateDir(env)),
+  }
   const location = await locatePlatform(chosen.settings.platform, env)
   const [platformAdapter, lock] = await Promise.all([
     openPlatform(chosen.settings, listeners, invocation, { ...sources, requestTimeout }),

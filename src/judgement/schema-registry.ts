@@ -64,7 +64,7 @@ const adviseMissingSchemasTopic = (topic: string): Message =>
   advise`if the topic has another name, set schemaRegistry.topic.
     If it was deleted, run ${kdr('schemas', 'export', 'FILE')} while an instance still has the schemas in its memory,
     create the topic again (kafka-topics --create --topic ${shellQuote(topic)} --partitions 1
-    --config cleanup.policy=compact, with its replication factor),
+    --config cleanup.policy=compact --bootstrap-server BROKER, with its replication factor),
     then run ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
 
 const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProblem | null => {

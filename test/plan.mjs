@@ -56,7 +56,7 @@ const SLOW_FILES = take(
 const SIMULATION_FILES = take(
   'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
   'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut|start-groups|ordered-pods)',
-  'simulated/(*kill|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
+  'simulated/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.

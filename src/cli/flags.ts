@@ -147,6 +147,10 @@ export const APPROVAL_FLAGS = {
     parse: parseStepFlag,
   },
   '--take-over <run>': 'take the lock from this run; only if it no longer works on the cluster',
+  '--stall-timeout <time>': {
+    help: 'how long to ask again if no answer comes (default: 5m)',
+    parse: createTimeoutParser(24),
+  },
   '--junit <file>': 'write a JUnit report with a case per step and refusal',
   '--reason <text>': 'a reason to keep in the journal',
 } as const

@@ -111,6 +111,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   slowdown: 'How many times as long as in the baseline a request may take. Default: 1.5.',
   memberlessGroups: 'Consumer groups that work without members, such as those of Flink jobs, with * and ?.',
   ignoreGroups: 'Consumer groups whose lag does not matter, with * and ?.',
+  stallTimeout: 'How long a run asks again when the cluster or its platform gives no answer.',
   stability: 'The check after a verified recovery.',
   interval: 'How long a recovered cluster has to stay healthy. Default: 60s.',
   readiness: 'When kdr readiness reports something.',

@@ -277,6 +277,7 @@ export interface ClusterSettings {
     readonly url: string
     readonly labels: Readonly<Record<string, string>>
   }
+  readonly stallTimeout?: Millis
   readonly stabilityInterval: Millis
   /** The settings for a rebuild, if the cluster is configured. */
   readonly rebuild?: RebuildSettings

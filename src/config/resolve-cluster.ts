@@ -282,6 +282,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     thresholds: cluster.thresholds ?? {},
     ...omitUndefined({ readiness: cluster.readiness }),
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
+    ...(cluster.stallTimeout !== undefined && { stallTimeout: cluster.stallTimeout }),
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
     rebuild: resolveRebuild(cluster, toAbsolute),
     scramPassword: createScramPasswordLookup(cluster, kafka.sasl, path, resolver),

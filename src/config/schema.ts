@@ -353,6 +353,7 @@ const clusterKeysSchema = strictObjectSchema({
   thresholds: v.optional(thresholdsSchema),
   readiness: v.optional(readinessSchema),
   prometheus: v.optional(prometheusSchema),
+  stallTimeout: v.optional(durationSchema),
   stability: v.optional(strictObjectSchema({ interval: durationSchema })),
   deployment: v.optional(
     listOrSingleSchema(pathSchema('a file or folder of the deployment'), 'expected a list of files or folders'),

@@ -14,9 +14,8 @@ import { adviseDoctor, joinAdvice, type Message, referTo, spellCommands } from '
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
-import { poll } from '../ports/retry.ts'
-import { type Millis, seconds } from '../units.ts'
 import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses } from './accepted-loss.ts'
+import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
 import type { AskedGate, GateRequirements } from './events.ts'
@@ -380,12 +379,6 @@ export const approveStep = async (
 }
 
 /**
- * How long kdr retries a guard that cannot read what it needs. This is longer than a controller failover, including
- * ZooKeeper's session timeout (18 s).
- */
-export const GUARD_RETRY_TIMEOUT_MS: Millis = seconds(30)
-
-/**
  * Runs the guards, and repeats that on fresh surveys while one of them only lacks information. Returns the refusals
  * that the operator has forced, or undefined if the step has nothing left to do.
  */
@@ -396,7 +389,7 @@ const runGuardsWithRetry = async (
   target: unknown,
   resolveAgain: () => Promise<unknown>,
 ): Promise<readonly GuardRefusal[] | undefined> => {
-  const { ports, force, pace, interrupt } = context.deps
+  const { force } = context.deps
   // Without guards, only the identity of the cluster matters, so a quick survey will do. However, a quick survey keeps
   // the previous identity if the platform does not answer, which is not enough for a destructive step.
   const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
@@ -405,22 +398,15 @@ const runGuardsWithRetry = async (
     const now = await context.world.survey(isQuickSurveyEnough ? [] : undefined)
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
-  const timeout = step.guardTimeout ?? GUARD_RETRY_TIMEOUT_MS
-  const pollGuards = () =>
-    poll(ports.clock, check, {
-      // A refusal for missing information may disappear with the next survey, and then needs no force.
-      until: ({ identityFailure, refused, forced }) =>
-        identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
-      every: pace.poll,
-      timeout,
-      signal: interrupt.signal,
-      onWait: ({ attempt, identityFailure, refused }) => {
-        const why =
-          identityFailure?.message ??
-          (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
-        if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${timeout / 1000} s`)
-      },
-    })
+  // A refusal for missing information may disappear with the next survey, and then needs no force.
+  const findOpenQuestion = ({ identityFailure, refused, forced }: Awaited<ReturnType<typeof check>>) => {
+    if (identityFailure !== null) return { unknown: identityFailure.message }
+    const lacking = compact([refused, ...forced]).find(({ lacksData }) => lacksData)
+    return lacking === undefined
+      ? null
+      : { unknown: `${step.title}: ${describeRefusal(lacking)}`, isForced: lacking !== refused }
+  }
+  const pollGuards = () => askAgain(context, check, findOpenQuestion, noteOnce(context), step.guardTimeout)
 
   let result = await pollGuards()
   // The cluster may have healed since the step was resolved. A step that it no longer needs must neither act after a

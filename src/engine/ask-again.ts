@@ -1,43 +1,87 @@
-// Decides how long a run asks again for a fact that it could not read. No task has a retry loop for that.
+// The one rule for missed answers: a run asks again, and gives up only after the stall timeout. It does not wait for a
+// server that is known to be down, after a refused login or permission, or before its first contact with the cluster.
 
 import { advise, type Message } from '../model/advice.ts'
-import { hasMissedAnswer } from '../model/missed-answers.ts'
+import { isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import { poll } from '../ports/retry.ts'
 import type { ProgressUpdate } from '../ports/world.ts'
-import { minutes, seconds } from '../units.ts'
+import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
+import type { StepFailure } from './outcome.ts'
 
-/** How long a run waits for a missed answer. */
-export const STALL_TIMEOUT_MS = minutes(5)
+/**
+ * How long a state may stay unclear although every running server answers. This is longer than a controller failover,
+ * including ZooKeeper's session timeout (18 s).
+ */
+export const SETTLE_TIMEOUT_MS = seconds(30)
 
-/** How long a state may stay unclear although every running server answers. It outlasts a ZooKeeper session (18 s). */
-const SETTLE_TIMEOUT_MS = seconds(20)
-
-/** What an attempt still lacks. `isFinal`: it was refused or is not offered, so waiting cannot help. */
+/** What an attempt still lacks. */
 interface OpenQuestion {
   readonly unknown: Message
+  /** It was refused or is not offered, so waiting cannot help. */
   readonly isFinal?: boolean
+  /** The operator has chosen to go on without it, so kdr waits only for the cluster to settle. */
+  readonly isForced?: boolean
 }
 
+const hasLoginFailed = ({ deps }: RunContext): boolean => deps.ports.findLoginFailure?.() != null
+
 /** Repeats `attempt` while its result lacks something that may still come, and returns the last result. */
-export const askAgain = <T>(
-  { deps, surveyMemory }: RunContext,
+export const askAgain = async <T>(
+  context: RunContext,
   attempt: (count: number) => Promise<T>,
   findOpenQuestion: (result: T) => OpenQuestion | null,
   reportProgress: (update: ProgressUpdate) => void,
+  settleTimeout: Millis = SETTLE_TIMEOUT_MS,
 ): Promise<T> => {
-  const { clock, findLoginFailure } = deps.ports
-  let lastMissAt = clock.monotonic()
-  return poll(clock, attempt, {
+  const { deps, world, answers } = context
+  const { clock } = world
+  // The first attempt may take hours, as it may read a whole backup. So the time counts from its end.
+  const first = await attempt(1)
+  const start = clock.monotonic()
+  return poll(clock, (count) => (count === 1 ? first : attempt(count)), {
     until: (result) => {
       const question = findOpenQuestion(result)
-      if (question === null || question.isFinal === true || findLoginFailure?.() != null) return true
-      if (surveyMemory.last !== null && hasMissedAnswer(surveyMemory.last)) lastMissAt = clock.monotonic()
-      return clock.monotonic() - lastMissAt >= SETTLE_TIMEOUT_MS
+      if (question === null || question.isFinal === true || hasLoginFailed(context)) return true
+      return clock.monotonic() - (question.isForced ? start : Math.max(start, answers.missedAt.survey)) >= settleTimeout
     },
-    every: (count) => seconds(count < 30 ? 1 : 5),
-    timeout: STALL_TIMEOUT_MS,
+    every: () => (clock.monotonic() - start < settleTimeout ? deps.pace.poll : seconds(5)),
+    timeout: Math.max(world.stallTimeout, settleTimeout),
     signal: deps.interrupt.signal,
     onWait: (result) => reportProgress({ detail: advise`looking again: ${findOpenQuestion(result)?.unknown ?? ''}` }),
   })
+}
+
+/** For a wait outside a task's progress line: says once what kdr is waiting for. */
+export const noteOnce = ({ journal }: RunContext) => {
+  let isNoted = false
+  return ({ detail }: ProgressUpdate): void => {
+    if (!isNoted) journal.note(detail)
+    isNoted = true
+  }
+}
+
+/** While a node is down, a request may have missed its answer for that reason. A task then gets this many attempts. */
+const ATTEMPTS_IN_OUTAGE = 2
+
+/**
+ * Returns a function that tells after each failure of one task whether kdr attempts it again without a question. It does
+ * if a read or a probe of that attempt got no answer. A change without an answer may still happen, so it is not repeated.
+ */
+export const createRepeatRule = (context: RunContext) => {
+  const { answers, world, surveyMemory } = context
+  let firstFailureAt: Millis | null = null
+  let failures = 0
+  return (failure: StepFailure, attemptBeganAt: Millis): boolean => {
+    const { read, change } = answers.missedAt
+    if (read < attemptBeganAt || change >= attemptBeganAt || failure.isSecondFailure || hasLoginFailed(context))
+      return false
+    const now = world.clock.monotonic()
+    firstFailureAt ??= now
+    failures += 1
+    const members = surveyMemory.last?.members
+    const isNodeKnownDown =
+      members?.known === true && members.value.some((node) => isNodeDown(node) && !isScaleDownLeftover(node))
+    return now - firstFailureAt < world.stallTimeout && (!isNodeKnownDown || failures < ATTEMPTS_IN_OUTAGE)
+  }
 }

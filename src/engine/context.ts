@@ -25,7 +25,8 @@ import type { FollowUp, Opening, StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
-import { type Instant, type Millis, seconds } from '../units.ts'
+import { type Instant, type Millis, minutes, seconds } from '../units.ts'
+import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
 import { type IncidentRun, LossLedger, openIncidentLog, toRehearsalIncidentLog } from './incident.ts'
@@ -190,6 +191,8 @@ export const buildReadPreview = (
   ...(step.isRoutine?.(target) === true && { routine: true }),
 })
 
+const DEFAULT_STALL_TIMEOUT_MS = minutes(5)
+
 /** The last survey of a run, and in `finding` the results of its probes, such as the test with real records. */
 export interface SurveyMemory {
   finding: ProbeResults
@@ -209,6 +212,7 @@ export const createReadWorld = (
   diagnose: deps.diagnose,
   incident: toRehearsalIncidentLog(deps.incident),
   folder: '.',
+  stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
@@ -276,6 +280,7 @@ export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
   readonly lock: AcquiredLock
+  readonly answers: AnswerLog
   readonly past: RunState
   /** The ids of the runbook's steps in order, without the steps inside loops and the team's own steps. */
   readonly order: readonly string[]
@@ -389,6 +394,7 @@ export class RunContext {
     this.deps = deps
     this.journal = journal
     this.lock = lock
+    this.answers = new AnswerLog(deps.ports.clock)
     this.past = past
 
     const steps = listFixedSteps(parts)
@@ -445,11 +451,12 @@ export class RunContext {
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)
+        this.answers.noteSurvey(now)
         return now
       },
       run: folder.id,
-      kafka: deps.ports.kafka,
-      registry: deps.ports.registry,
+      ...this.answers.watch(pick(deps.ports, ['platform', 'kafka', 'backup', 'coordination', 'registry']), 'read'),
+      stallTimeout: deps.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
       change: deps.write,
       interruptSignal: deps.interrupt.signal,
     }

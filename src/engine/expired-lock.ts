@@ -1,13 +1,11 @@
 // Holds a run's changes back while its lock is expired. A colleague may have taken the lock meanwhile, which only the
 // next renewal shows.
 
-import { isPlainObject } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { raceAbort } from '../ports/async.ts'
+import { interceptRequests } from '../ports/intercept.ts'
 import { poll } from '../ports/retry.ts'
-import type { WritePorts } from '../ports/world.ts'
 import { formatDuration, seconds } from '../units.ts'
-import { STALL_TIMEOUT_MS } from './ask-again.ts'
 import type { RunContext } from './context.ts'
 import { RunHalt } from './outcome.ts'
 import type { StallTimeout } from './timeouts.ts'
@@ -28,11 +26,11 @@ export const waitForLockRenewal = async (context: RunContext): Promise<boolean> 
   }
   if (!isExpired()) return false
 
-  const limit = formatDuration(STALL_TIMEOUT_MS)
+  const limit = formatDuration(context.world.stallTimeout)
   journal.note(
     `kdr cannot renew its lock on ${context.cluster}. It changes nothing until it can, and waits up to ${limit}`,
   )
-  const schedule = { every: seconds(1), timeout: STALL_TIMEOUT_MS, signal: deps.interrupt.signal }
+  const schedule = { every: seconds(1), timeout: context.world.stallTimeout, signal: deps.interrupt.signal }
   if (await poll(deps.ports.clock, isExpired, { ...schedule, until: (expired) => !expired })) {
     const ending = context.changed ? 'stopped' : 'unknown'
     throw new RunHalt(`kdr could not renew its lock on ${context.cluster} for ${limit}`, ending, ending)
@@ -41,41 +39,37 @@ export const waitForLockRenewal = async (context: RunContext): Promise<boolean> 
   return true
 }
 
+/** The ports and requests that need fresh guards even in the middle of an action. */
+const ALWAYS_GUARDED = ['platform', 'deleteTopics', 'electLeaders']
+
 /**
  * Returns the write ports for one action. While the lock is expired, their requests wait, and that time does not count
- * against `timeout`. Afterwards a load goes on, but a change of the platform is refused with `RenewedLateError`.
+ * against `timeout`. Afterwards a change of Kafka that has begun goes on, such as a load. Any other request is
+ * refused with `RenewedLateError`. An action may catch that, so call `throwIfRefused` when it has ended.
  */
-export const pauseWhileLockExpired = (context: RunContext, timeout: StallTimeout): WritePorts => {
+export const pauseWhileLockExpired = (context: RunContext, timeout: StallTimeout) => {
   const { lock, deps } = context
-  if (lock.isExpired === undefined) return deps.write
+  const state = { hasBegun: false, isRefused: false }
+  const throwIfRefused = () => {
+    if (state.isRefused) throw new RenewedLateError()
+  }
+  if (lock.isExpired === undefined) return { ports: deps.write, throwIfRefused }
   // All requests wait for one promise, so that record batches keep their order.
   let renewal: Promise<unknown> | null = null
 
-  const send = async (request: () => unknown, signal: AbortSignal, isPlatform: boolean) => {
+  const ports = interceptRequests(deps.write, async (request, signal, path) => {
     lock.check()
     if (lock.isExpired?.())
       renewal ??= timeout.exclude(waitForLockRenewal(context)).then(() => {
         renewal = null
       })
-    if (renewal === null) return request()
-    await raceAbort(renewal, signal)
-    if (isPlatform) throw new RenewedLateError()
+    if (renewal !== null) {
+      await raceAbort(renewal, signal)
+      state.isRefused ||= !state.hasBegun || path.some((name) => ALWAYS_GUARDED.includes(name))
+    }
+    throwIfRefused()
+    state.hasBegun = true
     return request()
-  }
-
-  const wrap = <Port extends object>(port: Port, isPlatform: boolean): Port =>
-    new Proxy(port, {
-      get: (_, key) => {
-        const member: unknown = Reflect.get(port, key)
-        if (isPlainObject(member)) return wrap(member, isPlatform || key === 'platform')
-        if (typeof member !== 'function') return member
-        return (...args: unknown[]) => {
-          // Every request takes a signal. The other functions of a port only compute.
-          const signal = args.find((each) => each instanceof AbortSignal)
-          const request = () => member.apply(port, args)
-          return signal === undefined ? request() : send(request, signal, isPlatform)
-        }
-      },
-    })
-  return wrap(deps.write, false)
+  })
+  return { ports, throwIfRefused }
 }

@@ -195,6 +195,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
    * by it.
    */
   readonly timeout?: Millis | undefined
+  /** How long the run waits for a missed answer, if not for 5 min. */
+  readonly stallTimeout?: Millis | undefined
   /** RTOs of earlier runs of this scenario on this target, in seconds. */
   readonly pastRunsSeconds: readonly number[]
   /** How often a waiting step checks, and how often it reports that it still waits. */

@@ -16,8 +16,9 @@ import { explainUnread } from '../model/facts.ts'
 import type { OwnStep } from '../model/own-steps.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
+import { seconds } from '../units.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
-import { askAgain } from './ask-again.ts'
+import { askAgain, createRepeatRule, noteOnce } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
 import { pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
@@ -43,6 +44,7 @@ import {
   isHarmlessEffect,
   isWriteStep,
   type Step,
+  type StepProgress,
   type StepResolution,
   type WriteStep,
 } from './step.ts'
@@ -115,15 +117,13 @@ export const createLiveInterpreter = (
  */
 const surveyIfNeeded = async (
   context: RunContext,
-  { title, readsSurvey, needs = [] }: ForEachPart | ChoicePart,
+  { readsSurvey, needs = [] }: ForEachPart | ChoicePart,
 ): Promise<Survey> => {
-  const { surveyMemory, world, journal } = context
+  const { surveyMemory, world } = context
   const findUnreadNeed = (now: Survey) => (needs.every((fact) => now[fact].known) ? null : explainUnread(now, ...needs))
-  const survey = async (count: number) => {
-    if (count === 2) journal.note(`${title}: kdr could not read the cluster, and looks again`)
-    return count === 1 && readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey()
-  }
-  const now = await askAgain(context, survey, findUnreadNeed, () => {})
+  const survey = async (count: number) =>
+    count === 1 && readsSurvey !== true && surveyMemory.last !== null ? surveyMemory.last : world.survey()
+  const now = await askAgain(context, survey, findUnreadNeed, noteOnce(context))
   const unread = findUnreadNeed(now)
   if (unread !== null) throw toRunHalt(new StepFailure('unknown', unread.unknown, unread.hint), context.changed)
   return now
@@ -143,6 +143,8 @@ const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>)
   }
 }
 
+const REPEAT_PAUSE_MS = seconds(3)
+
 /**
  * Runs one step until it succeeds, is skipped or ends the run. After each failure, the failure handler chooses whether
  * to retry, check again, skip or stop.
@@ -160,8 +162,11 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   })
 
   context.lateDecisionsRead.clear()
+  const mayRepeat = createRepeatRule(context)
+  const noteRepeat = noteOnce(context)
   let nextAttempt = () => startOrResumeStep(context, step, key)
   for (;;) {
+    const beganAt = deps.ports.clock.monotonic()
     throwIfInterrupted(context)
     try {
       context.failure = null
@@ -178,6 +183,17 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         continue
 
       const stepFailure = toStepFailure(error, context.open.has(key), deps.selection)
+      // A task may reach its own deadline before its request fails.
+      context.answers.noteError(error, 'read')
+      if (mayRepeat(stepFailure, beganAt)) {
+        noteRepeat({ detail: `trying again after a missed answer: ${stepFailure.message}` })
+        await deps.ports.clock.sleep(REPEAT_PAUSE_MS, deps.interrupt.signal)
+        nextAttempt = () =>
+          context.open.has(key) && isWriteStep(step)
+            ? resumeOpenIntent(context, step, key, true)
+            : attemptStep(context, step, key)
+        continue
+      }
       const failure = withLoginFailure(stepFailure, deps.ports.findLoginFailure?.())
       journal.record({
         type: 'step.failed',
@@ -285,6 +301,19 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
 const takeFullSurvey = (context: RunContext, step: Step): Promise<Survey> =>
   context.world.survey([...new Set([...STANDARD_ASPECTS, ...step.aspects])])
 
+/** Asks the cluster what became of a change, until `judge` can tell or no more answers can come. */
+const askForOutcome = <Progress extends Pick<StepProgress, 'state' | 'detail'> | undefined>(
+  context: RunContext,
+  step: Step,
+  judge: (now: Survey) => Progress,
+): Promise<Progress> =>
+  askAgain(
+    context,
+    async () => judge(await takeFullSurvey(context, step)),
+    (progress) => (progress?.state === 'unknown' ? { unknown: progress.detail } : null),
+    noteOnce(context),
+  )
+
 /**
  * Checks on the live cluster what became of a step that has begun but not finished. If it is done or under way, kdr
  * waits for it as usual. If it has not started or has failed, it is attempted again, provided that `offerAgain` is set.
@@ -296,9 +325,8 @@ const resumeOpenIntent = async (
   offerAgain: boolean,
 ): Promise<void> => {
   const target = context.open.get(key)
-  const now = await takeFullSurvey(context, step)
-  const progress = callWithJournalledTarget(key, target, (each) =>
-    spellCommands(step.done(now, each), context.deps.selection),
+  const progress = await askForOutcome(context, step, (now) =>
+    callWithJournalledTarget(key, target, (each) => spellCommands(step.done(now, each), context.deps.selection)),
   )
 
   if (progress === undefined) {
@@ -450,9 +478,11 @@ const actOnce = async (
   // takes the run over.
   const timeout = startStallTimeout(deps.ports.clock, computeStepTimeout(context, step), deps.sharing?.lost)
   const { signal: limit } = timeout
+  const writes = pauseWhileLockExpired(context, timeout)
   const actWorld = {
     ...world,
-    change: pauseWhileLockExpired(context, timeout),
+    // A probe writes only to kdr's own objects, so it is repeated like a read.
+    change: context.answers.watch(writes.ports, step.effect === 'probe' ? 'read' : 'change'),
     extraTimeout: computeExtraTimeout(context),
     reportProgress: createStepReporter(context, step, key, timeout),
   }
@@ -462,13 +492,13 @@ const actOnce = async (
       await step.precaution?.run(actWorld, limit)
       return step.act(actWorld, target, limit)
     }
-    const probeResults = await raceAbort(act(), limit).finally(timeout.end)
+    const probeResults = await raceAbort(act(), limit).finally(timeout.end).finally(writes.throwIfRefused)
     if (probeResults !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...probeResults }
   } catch (error) {
     if (isFatalRunError(error) || error instanceof MissingFieldError || error instanceof RenewedLateError) throw error
     throwIfInterrupted(context)
 
-    const progress = step.done(await takeFullSurvey(context, step), target)
+    const progress = await askForOutcome(context, step, (now) => step.done(now, target))
     const { state, detail, fatalReason } = spellCommands(progress, context.deps.selection)
     const worked = fatalReason === undefined && (state === 'done' || state === 'under-way')
     const message = `${step.title}: ${spellCommands(errorText(error), context.deps.selection)}`

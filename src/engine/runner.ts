@@ -20,11 +20,11 @@ import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { formatRunId } from '../model/run-id.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
-import { poll } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import { adviseAfterRun, concludeAdvice } from './advice.ts'
-import { ApprovalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
+import { ApprovalMissingError } from './approval.ts'
+import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
@@ -342,7 +342,7 @@ const runLocked = async (
   const walk = async (): Promise<void> => {
     try {
       if (fresh) {
-        await runPreflight({ ...deps, incident: context.world.incident }, journal)
+        await runPreflight(context)
         await saveBaselineSurvey(context)
       } else skipRemovedSteps(context)
     } finally {
@@ -418,11 +418,11 @@ const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
 /**
  * Makes a dry run before a run without a terminal, and throws if a step would refuse or an approval flag is missing.
  */
-const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<void> => {
-  const { approver } = deps
+const runPreflight = async (context: RunContext): Promise<void> => {
+  const { approver } = context.deps
   // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each step.
   if (approver.missingFlags === undefined) return
-  const rehearsal = await rehearseWithRetry(deps, journal)
+  const rehearsal = await rehearseWithRetry(context)
   if (rehearsal.outcome === 'refused' || rehearsal.outcome === 'unknown')
     throw new RunHalt(
       rehearsal.why,
@@ -436,14 +436,12 @@ const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<voi
   if (missing.length > 0) throw new ApprovalMissingError(missing, rehearsal.gates)
 }
 
-/** Makes a dry run. If it could not read something that it needs, repeats it for up to `GUARD_RETRY_TIMEOUT_MS`. */
-const rehearseWithRetry = async (deps: RunDeps<never>, journal: Journal): Promise<RehearsalResult> => {
-  // The first dry run may take hours, as it may read a whole backup. So the timeout counts from its end.
-  const first = await rehearseQuietly(deps)
-  if (first.lacksData) journal.note(`${first.why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
-  const schedule = { every: deps.pace.poll, timeout: GUARD_RETRY_TIMEOUT_MS, signal: deps.interrupt.signal }
-  return poll(deps.ports.clock, (attempt) => (attempt === 1 ? first : rehearseQuietly(deps)), {
-    until: ({ lacksData }) => !lacksData,
-    ...schedule,
-  })
+/** Makes a dry run, and repeats it while it could not read something that it needs. */
+const rehearseWithRetry = (context: RunContext): Promise<RehearsalResult> => {
+  const attempt = async () => {
+    const result = await rehearseQuietly({ ...context.deps, incident: context.world.incident })
+    if (result.survey !== null) context.answers.noteSurvey(result.survey)
+    return result
+  }
+  return askAgain(context, attempt, ({ lacksData, why }) => (lacksData ? { unknown: why } : null), noteOnce(context))
 }

@@ -13,6 +13,7 @@ import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey
 import type { Clock } from '../ports/clock.ts'
 import type { ProgressUpdate } from '../ports/world.ts'
 import { formatDuration, formatInstant, type Millis, seconds } from '../units.ts'
+import { SETTLE_TIMEOUT_MS } from './ask-again.ts'
 import type { RunContext } from './context.ts'
 import type { TransientEntry, Unspelt } from './events.ts'
 import { encodeJournalValue } from './journal-values.ts'
@@ -27,6 +28,8 @@ type ShownProgress = Spelt<Omit<StepProgress, 'repair'>> & Pick<StepProgress, 'r
 interface StepWaitRequest {
   readonly clock: Clock
   readonly deadline: Millis
+  /** While answers are missed, the wait may last this long without progress, even if its deadline is shorter. */
+  readonly stall?: { readonly timeout: Millis; readonly lastMissAt: () => Millis }
   readonly poll: Millis
   readonly heartbeat: Millis
   /** Takes a survey with everything that `done` reads. */
@@ -72,12 +75,13 @@ const createPoller = ({ clock, fullSurvey, partialSurvey = null, done }: StepWai
 
 /** Polls until the step is done, has failed or has timed out. Throws the signal's reason if it is aborted. */
 export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitResult> => {
-  const { clock, deadline, poll, signal } = request
+  const { clock, deadline, poll, signal, stall } = request
   const start = clock.monotonic()
   const pollOnce = createPoller(request)
   const estimate = createEtaEstimator(start)
   const hasAdvanced = createProgressDetector()
   let limit = deadline
+  let advancedAfter = 0
   let shown = { detail: '', at: Number.NEGATIVE_INFINITY }
 
   for (;;) {
@@ -95,14 +99,20 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
         ...(progress.repair && { repair: progress.repair }),
       }
 
-    if (hasAdvanced(progress)) limit = elapsed + deadline
+    if (hasAdvanced(progress)) advancedAfter = elapsed
+    const afterMiss =
+      stall === undefined
+        ? 0
+        : Math.min(stall.lastMissAt() - start + Math.min(deadline, SETTLE_TIMEOUT_MS), advancedAfter + stall.timeout)
+    limit = Math.max(advancedAfter + deadline, afterMiss)
     if (progress.detail !== shown.detail || elapsed - shown.at >= request.heartbeat) {
       request.show(progress, elapsed, estimate(progress, clock.monotonic()), limit)
       shown = { detail: progress.detail, at: elapsed }
     }
 
     // Time out only after a full survey that began after the limit, so that a slow survey cannot cause a timeout.
-    if (pollBeganAfter >= limit) return toTimeoutResult(progress, deadline)
+    if (pollBeganAfter >= limit)
+      return toTimeoutResult(progress, afterMiss === limit ? limit - advancedAfter : deadline)
     // Pause at least for the poll interval, and longer after a slow survey, but not beyond the limit.
     await clock.sleep(
       Math.min(Math.max(poll, Math.min(elapsed - pollBeganAfter, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)),
@@ -252,6 +262,7 @@ export const settleStep = async (
   const result = await waitUntilDone({
     clock,
     deadline,
+    stall: { timeout: world.stallTimeout, lastMissAt: () => context.answers.missedAt.survey },
     ...deps.pace,
     show: createProgressSink((entry) => journal.show(entry), step, key),
     signal: deps.interrupt.signal,

@@ -39,7 +39,7 @@ export const findUnreadDiskSpace = (now: Survey, broker: number): UnreadFact | n
 export const findUnreadLog = (now: Survey, brokers: readonly number[]): UnreadFact | null =>
   findUnreadBrokerNode(now, brokers, ({ signals }) => [signals])
 
-const findUnreadQuorum = ({ coordination }: Survey): UnreadFact | null =>
+export const findUnreadQuorum = ({ coordination }: Survey): UnreadFact | null =>
   findUnread('the quorum', [coordination.known ? coordination.value.quorum : coordination])
 
 /** Names a fact without which the comparison of the replicas on the brokers' disks may miss a needed copy or election. */

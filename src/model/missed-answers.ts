@@ -1,6 +1,7 @@
 // Tells a missed answer from an outage. An answer is missed if its server may be running, and has not refused kdr.
 
-import { isKnownFalse, isKnownTrue, isUnknownBecause, mayStillCome } from './known.ts'
+import { hasCode } from '../errors.ts'
+import { isKnownFalse, isKnownTrue, isUnknownBecause, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown } from './node.ts'
 import { findBrokerNode, type Survey } from './survey.ts'
 
@@ -50,4 +51,30 @@ export const hasMissedAnswer = (survey: Survey): boolean =>
   hasMissedBroker(survey) ||
   [survey.applications, survey.volumes, survey.deployment, survey.registry].some((fact) =>
     isUnknownBecause(fact, 'timeout'),
+  )
+
+/** Whether Kafka or its quorum has answered, or the platform shows that no node runs which could. */
+export const hasAnyAnswer = ({ brokers, coordination, contents, members }: Survey): boolean =>
+  contents.known ||
+  (coordination.known && coordination.value.quorum.known) ||
+  (brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable))) ||
+  (members.known && !members.value.some((node) => node.roles.includes('broker') && mayRun(node)))
+
+/** Whether a request has failed for lack of an answer. */
+export const isMissedAnswer = (error: unknown): boolean =>
+  toUnknownCode(error) === 'timeout' ||
+  hasCode(
+    error,
+    'broker-silent',
+    'broker-unreachable',
+    'connect-silent',
+    'connect-unreachable',
+    'docker-unreachable',
+    'host-unreachable',
+    'kubernetes-unreachable',
+    'no-broker-answered',
+    'registry-silent',
+    'registry-unreachable',
+    'too-many-requests',
+    'zookeeper-unreachable',
   )

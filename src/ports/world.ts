@@ -11,6 +11,7 @@ import type { CommandSelection } from '../model/kdr-command.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
 import type { Opening } from '../model/verdict.ts'
+import type { Millis } from '../units.ts'
 import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
@@ -121,6 +122,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
    * a file, an error or a finding (see `spellCommands`).
    */
   readonly selection?: CommandSelection | undefined
+  /** How long the run waits for a missed answer. */
+  readonly stallTimeout: Millis
   /** Shows the progress of long work. It may be called as often as is convenient. */
   readonly reportProgress: (update: ProgressUpdate) => void
 }

@@ -4,10 +4,10 @@
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
 import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
-import { advise } from '../model/advice.ts'
 import { hasFacts } from '../model/facts.ts'
-import { type Known, mayStillCome } from '../model/known.ts'
+import { isUnknownBecause, type Known, mayStillCome } from '../model/known.ts'
 import { buildLossFinding } from '../model/loss.ts'
+import { hasMissedAnswer } from '../model/missed-answers.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -43,14 +43,24 @@ export const surveyUntil = async (
 }
 
 /**
- * Repeats a survey a few times while one of the selected values is unread. This is for a step that can go on without
- * them, because some clusters never show them, but must not do so after one missed answer.
+ * Repeats a survey while one of the selected values is unread: up to the stall timeout after a timeout, and otherwise a
+ * few times. This is for a step that can go on without them, because some clusters never show them.
  */
 export const surveyUntilRead = (
-  world: Pick<ReadWorld, 'clock' | 'survey'>,
+  world: Pick<ReadWorld, 'clock' | 'survey' | 'stallTimeout' | 'reportProgress'>,
   select: (now: Survey) => readonly Known<unknown>[],
-  options: SurveyUntilOptions = {},
-): Promise<Survey> => surveyUntil(world, (now) => !select(now).some(mayStillCome), { attempts: 6, ...options })
+  { attempts = 6, ...options }: SurveyUntilOptions = {},
+): Promise<Survey> => {
+  let count = 0
+  const isEnough = (now: Survey) => {
+    count += 1
+    return !select(now).some((each) =>
+      count < attempts ? mayStillCome(each) : isUnknownBecause(each, 'timeout') && hasMissedAnswer(now),
+    )
+  }
+  const onWait = () => world.reportProgress({ detail: 'waiting for an answer of the cluster' })
+  return surveyUntil(world, isEnough, { timeout: world.stallTimeout, onWait, ...options })
+}
 
 /** How long a node that was frozen or cut off may need to rejoin the cluster after it answers again. */
 const REJOIN_GRACE_MS = seconds(20)
@@ -73,23 +83,6 @@ export const createRejoinWait = (aspects?: readonly SurveyAspect[]) => {
 }
 
 type SurveyResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
-
-/** Calls `resolve` on new surveys while its result is `unknown`, by default for 20 s, and returns the last result. */
-export const retryWhileUnknown = async <T>(
-  world: ReadWorld,
-  resolve: SurveyResolver<T>,
-  options: SurveyUntilOptions = {},
-): Promise<StepResolution<T>> => {
-  let resolution: StepResolution<T> = { unknown: 'kdr has not read the cluster' }
-  const isResolved = async (now: Survey) => {
-    resolution = await resolve(now, world)
-    return !('unknown' in resolution)
-  }
-  const onWait = () =>
-    'unknown' in resolution && world.reportProgress({ detail: advise`looking again: ${resolution.unknown}` })
-  await surveyUntil(world, isResolved, { timeout: seconds(20), ...options, onWait })
-  return resolution
-}
 
 /** The result of the step that finds what a run has to repair, with the survey on which it is based. */
 export interface IncidentDecision<T> extends Decision<T> {

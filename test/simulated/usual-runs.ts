@@ -11,13 +11,13 @@ import { composeRun, openSimulation } from './harness.ts'
 import { SimPair } from './pair.ts'
 import { composeRestore } from './restore-setup.ts'
 
-const composeUsualFault = async (entry: Scenario): Promise<RunDeps<unknown>> => {
+export const openUsualFault = async (entry: Scenario) => {
   if (entry.rebuilds === true) {
     const cluster = await openBackedUpCluster({ mode: 'kraft' })
     await cluster.simulation.clock.sleep(minutes(6))
     getDisasters(cluster.simulation).loseEverything()
     await cluster.simulation.clock.sleep(seconds(30))
-    return composeRebuild(cluster).deps as RunDeps<unknown>
+    return { simulation: cluster.simulation, deps: composeRebuild(cluster).deps as RunDeps<unknown> }
   }
 
   if (entry.subject !== undefined) {
@@ -26,13 +26,13 @@ const composeUsualFault = async (entry: Scenario): Promise<RunDeps<unknown>> => 
     await shop.consume('billing', 3)
     await shop.backUp()
     await shop.break(entry.subject === 'topic' ? 'delete-topic' : 'reset-offsets')
-    return (await shop.compose(entry)).deps as RunDeps<unknown>
+    return { simulation: shop.simulation, deps: (await shop.compose(entry)).deps as RunDeps<unknown> }
   }
 
   const simulation = openSimulation({ registries: entry.id === 'schema-registry' ? 2 : 0 })
   await simulation.faults.inject(entry.drill.usual, {}, NO_ABORT)
   await simulation.clock.sleep(seconds(30))
-  return composeRun(simulation, { scenario: await loadRunbook(entry) }).deps as RunDeps<unknown>
+  return { simulation, deps: composeRun(simulation, { scenario: await loadRunbook(entry) }).deps as RunDeps<unknown> }
 }
 
 export const composeBackupRestore = async (): Promise<RunDeps<unknown>> => {
@@ -46,7 +46,7 @@ const composeFailover = async (): Promise<RunDeps<unknown>> =>
   (await (await new SimPair().warmUp()).losePrimary()).compose('failover').deps as RunDeps<unknown>
 
 export const USUAL_RUNS = [
-  ...ALL_SCENARIOS.map((entry) => ({ id: entry.id, compose: () => composeUsualFault(entry) })),
+  ...ALL_SCENARIOS.map((entry) => ({ id: entry.id, compose: async () => (await openUsualFault(entry)).deps })),
   { id: 'restore', compose: composeBackupRestore },
   { id: 'failover', compose: composeFailover },
 ]

@@ -341,6 +341,7 @@ export const buildRunDeps = async <Options>(
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, target.identity),
     pace: RUN_PACE,
     timeout: world.timeout,
+    stallTimeout: invocation.options.stallTimeout ?? world.settings.stallTimeout,
     ...teamDeps,
   }
 }

@@ -184,7 +184,7 @@ export interface StepEffect<T> {
   /** Returns a riskier effect than `effect`, if this particular target calls for one. */
   readonly raiseEffect?: (target: T) => Effect
   readonly guards: readonly Guard<T>[]
-  /** How long its guards may lack information, if that is not `GUARD_RETRY_TIMEOUT_MS`. */
+  /** How long its guards may lack information, if that is not `SETTLE_TIMEOUT_MS`. */
   readonly guardTimeout?: Millis
   /**
    * The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. With

@@ -41,7 +41,6 @@ import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, hours, type Instant, MIB, minutes, parseInstant, plural, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import { TOPICS_UNREADABLE } from '../restore/context.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import {
@@ -217,10 +216,8 @@ const resolveIncident = async (
       hint: kdr('recover', 'offsets', '--group', 'NAME'),
     }
 
-  const found = await retryWhileUnknown(
-    world,
-    (now) => refuseRegistryTopic(now, topic, backup ?? 'latest') ?? findLiveTopic(now, topic),
-  )
+  const survey = await world.survey()
+  const found = refuseRegistryTopic(survey, topic, backup ?? 'latest') ?? findLiveTopic(survey, topic)
   if (!('target' in found)) return found
 
   const live = found.target

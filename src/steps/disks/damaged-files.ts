@@ -10,7 +10,8 @@
 
 import { posix } from 'node:path'
 import { compact, sumBy } from '../../collections.ts'
-import { describeRefusal, GUARD_RETRY_TIMEOUT_MS } from '../../engine/approval.ts'
+import { describeRefusal } from '../../engine/approval.ts'
+import { SETTLE_TIMEOUT_MS } from '../../engine/ask-again.ts'
 import {
   act,
   forEach,
@@ -396,7 +397,7 @@ const resolveFilesToMove = async (
   // A finding may be unmovable only for lack of information (`lacksData`). kdr then surveys again for a while.
   const listUnmovable = (now: Survey) => listUnmovableFindings(now, observed.node, allFindings)
   const isDecided = (now: Survey) => !listUnmovable(now).some(({ lacksData }) => lacksData)
-  const now = isDecided(first) ? first : await surveyUntil(world, isDecided, { timeout: GUARD_RETRY_TIMEOUT_MS })
+  const now = isDecided(first) ? first : await surveyUntil(world, isDecided, { timeout: SETTLE_TIMEOUT_MS })
   const unmovable = listUnmovable(now)
   const refusal = unmovable.length === 0 ? null : refuseUnmovableFindings(member, unmovable)
   const formatAdvice = unmovable.some(({ finding }) => movesWholeDir(finding))

@@ -37,7 +37,7 @@ import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import { retryWhileUnknown, surveyUntilRead } from '../polling.ts'
+import { surveyUntilRead } from '../polling.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
 
 /** What the configuration says about one cluster. */
@@ -113,14 +113,10 @@ export const surveyPair = (world: ReadWorld): Promise<Survey> =>
 export const resolveOnPair =
   <T>(resolve: PairResolver<T>) =>
   (world: ReadWorld): Promise<StepResolution<T>> =>
-    retryWhileUnknown<T>(
-      world,
-      (now) => {
-        const { record } = getPair(now)
-        return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
-      },
-      { survey: () => reuseOrSurveyPair(world) },
-    )
+    reuseOrSurveyPair(world).then((now) => {
+      const { record } = getPair(now)
+      return record.known ? resolve(now, world) : { unknown: `kdr cannot read which side is active: ${record.why}` }
+    })
 
 /** Wraps a step that prepares the switch, so that it has nothing to do after the switch, even in a resumed run. */
 export const beforeSwitch = (step: Step): Step =>

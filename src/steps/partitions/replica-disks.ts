@@ -53,6 +53,7 @@ import { lacksTieredEpochs } from '../../judgement/loss/tiering.ts'
 import { describeUnreadReplicas } from '../../judgement/loss/unread-replicas.ts'
 import { findMetadataLossProof } from '../../judgement/quorum/identity.ts'
 import { groupByReason } from '../../judgement/shared-reasons.ts'
+import { findUnreadQuorum } from '../../judgement/unread-facts.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import {
@@ -64,6 +65,7 @@ import {
   unknown,
   valueOrSafeChoice,
 } from '../../model/known.ts'
+import { hasMissedAnswer } from '../../model/missed-answers.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -600,6 +602,10 @@ export const createReplicaDisks = (
         resolve: async (world) => {
           const now = await surveyWithPartitions(world)
           if (!hasFacts(now, 'brokers')) return explainUnread(now, 'brokers')
+          // This baseline follows the repair of the quorum, so its silence is no longer the failure.
+          const unread =
+            id === 'compare-replicas' && !isProjected(now) && hasMissedAnswer(now) ? findUnreadQuorum(now) : null
+          if (unread !== null) return unread
           return { target: await takeBaseline(world, distrustEmptyMetadata(now), id) }
         },
         failedReads,

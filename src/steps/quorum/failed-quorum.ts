@@ -22,7 +22,6 @@ import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import { readControllerCopies } from './metadata-copies.ts'
 
 interface BrokenQuorumNode {
@@ -166,14 +165,10 @@ export const checkControllerLogs = (
  */
 export const QUORUM_ASPECTS: readonly SurveyAspect[] = ['members', 'coordination']
 
-/**
- * Calls `resolve` with a survey of the quorum, and repeats that while the result is unknown, because a quorum does not
- * answer during an election.
- */
 export const resolveFromQuorumSurvey = <T>(
   world: ReadWorld,
   resolve: (now: Survey) => StepResolution<T>,
-): Promise<StepResolution<T>> => retryWhileUnknown(world, resolve, { aspects: QUORUM_ASPECTS })
+): Promise<StepResolution<T>> => world.survey(QUORUM_ASPECTS).then(resolve)
 
 /** Adds the fields that the journals of older releases lack. */
 const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
@@ -196,7 +191,7 @@ export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Dec
       'The remaining data decides which nodes may start, and in which order.',
     budget: { expected: seconds(5), deadline: minutes(11) },
     resolve: (world) =>
-      retryWhileUnknown(world, async (now) => {
+      world.survey().then(async (now) => {
         const found = resolveFailedQuorum(now, hasSnapshot, ifNeeded)
         if (!('target' in found) || found.target.case !== 'kraft') return found
         if (!hasFacts(now, 'members')) return explainUnread(now, 'members')

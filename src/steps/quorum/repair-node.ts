@@ -59,7 +59,7 @@ import {
   unknownNodeState,
   withNodeStopped,
 } from '../nodes.ts'
-import { createRejoinWait, retryWhileUnknown } from '../polling.ts'
+import { createRejoinWait } from '../polling.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey, sortNodesForStart } from './failed-quorum.ts'
 import { listForgetfulControllers } from './metadata-copies.ts'
 import { checkQuorumRoute } from './no-route.ts'
@@ -498,8 +498,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
     guards: quorumStopGuards(),
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: (world) =>
-      retryWhileUnknown(
-        world,
+      surveyAfterRejoin(world, name, (now) => mayBeRejoining(now, name)).then(
         (now): StepResolution<QuorumNodeTarget> => {
           const observed = observeNode(now, name)
           if (observed === null) return unknownNodeState(name)
@@ -508,7 +507,6 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
             ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
             : { nothing: `${name} is ${observed.state}` }
         },
-        { survey: () => surveyAfterRejoin(world, name, (now) => mayBeRejoining(now, name)) },
       ),
     describe: ({ member, operated }) => ({
       sentence: `stop ${member}, which takes no part in the quorum`,

@@ -4,7 +4,6 @@ import { decide, type Step } from '../../engine/step.ts'
 import { describeRestartedApplications } from '../../judgement/guards/still-stopped.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { minutes, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 
 /**
  * Builds the step that reports applications which started too early. It does not stop the run, because the restored
@@ -17,14 +16,13 @@ export const checkStillStopped = (): Step =>
     why: 'An application that started during the restore has seen only a part of the records.',
     budget: { expected: seconds(1), deadline: minutes(2) },
     resolve: (world) =>
-      retryWhileUnknown(
-        world,
-        (now) =>
+      world
+        .survey(['applications'])
+        .then((now) =>
           hasFacts(now, 'applications')
             ? { target: { problem: describeRestartedApplications(now) } }
             : explainUnread(now, 'applications'),
-        { aspects: ['applications'] },
-      ),
+        ),
     isRoutine: ({ problem }) => problem === null,
     summary: ({ problem }) => problem ?? 'no application has started early',
     followUps: ({ problem }) =>

@@ -26,7 +26,6 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import {
   findDeclaredTopic,
   findTargetExtent,
@@ -69,13 +68,11 @@ const resolveDeclared =
   async (world: ReadWorld): Promise<StepResolution<T>> => {
     const nothing = 'no operator manages the topics'
     if (world.platform.declarations === undefined) return { nothing }
-    const judge = async (now: Survey): Promise<StepResolution<T>> => {
-      if (now.declarations?.known === false)
-        return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: adviseOnUnknown(now.declarations) }
-      const declared = getDeclaredTopics(now)
-      return declared === null ? { nothing } : resolve(now, declared, world)
-    }
-    return retryWhileUnknown(world, judge, { aspects: ASPECTS })
+    const now = await world.survey(ASPECTS)
+    if (now.declarations?.known === false)
+      return { unknown: `${UNREADABLE}: ${now.declarations.why}`, hint: adviseOnUnknown(now.declarations) }
+    const declared = getDeclaredTopics(now)
+    return declared === null ? { nothing } : resolve(now, declared, world)
   }
 
 /** Returns the fields that the three steps of this file share. */

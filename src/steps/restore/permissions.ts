@@ -44,7 +44,6 @@ import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import {
   countUnloadedRecords,
   findTargetExtent,
@@ -478,9 +477,6 @@ const resolvePermissions = async (
   return { target: { needs: topics.length + groups.length, unknown } }
 }
 
-/** How long kdr waits for brokers that are too busy to answer, for example just after their start. */
-const BUSY_BROKER_TIMEOUT_MS = seconds(30)
-
 /** Returns the aspects to survey. `partitions` has the topic ids, which show whether a topic was already replaced. */
 const listPermissionAspects = ({ plan }: RestoreContext): readonly SurveyAspect[] =>
   plan.valueOrNull()?.topics.some(({ was }) => was === 'replace') === true
@@ -494,11 +490,7 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
     why: 'A restore that is refused half-way leaves the cluster half restored.',
     aspects: ['contents', 'rights'],
     budget: { expected: seconds(5), deadline: minutes(10) },
-    resolve: (world) =>
-      retryWhileUnknown(world, (now) => resolvePermissions(restore, world, now), {
-        aspects: listPermissionAspects(restore),
-        timeout: BUSY_BROKER_TIMEOUT_MS,
-      }),
+    resolve: async (world) => resolvePermissions(restore, world, await world.survey(listPermissionAspects(restore))),
     preview: (_, commands) => ({
       sentence: 'ask the brokers what kdr may do',
       commands: [commands.kafka('kafka-acls', ['--list'])],

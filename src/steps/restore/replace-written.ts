@@ -36,7 +36,6 @@ import {
   saveCopy,
   withoutTopics,
 } from '../data/replace-topic.ts'
-import { retryWhileUnknown } from '../polling.ts'
 import { watchClientWrites } from './client-writes.ts'
 import {
   openChosenChain,
@@ -356,21 +355,17 @@ const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles:
     why: 'A topic that got another record is not deleted.',
     budget: BUDGET,
     resolve: (world) =>
-      retryWhileUnknown<TopicSelection>(
-        world,
-        (now) => {
-          const states = replacement.value().topics.map(({ topic, id }) => ({
-            topic,
-            // A dry run has replaced nothing, and only predicts the survey.
-            isReady: now.contents.by === PROJECTED_SOURCE || isReplaced(now, topic, id),
-          }))
-          const unread = states.find(({ isReady }) => isReady === null)
-          if (unread !== undefined) return { unknown: `${unread.topic} could not be read` }
-          const topics = states.flatMap(({ topic, isReady }) => (isReady ? [topic] : []))
-          return { target: { topics, obstacles: listObstacles() } }
-        },
-        { aspects: LIVE_TOPIC_ASPECTS },
-      ),
+      world.survey(LIVE_TOPIC_ASPECTS).then((now) => {
+        const states = replacement.value().topics.map(({ topic, id }) => ({
+          topic,
+          // A dry run has replaced nothing, and only predicts the survey.
+          isReady: now.contents.by === PROJECTED_SOURCE || isReplaced(now, topic, id),
+        }))
+        const unread = states.find(({ isReady }) => isReady === null)
+        if (unread !== undefined) return { unknown: `${unread.topic} could not be read` }
+        const topics = states.flatMap(({ topic, isReady }) => (isReady ? [topic] : []))
+        return { target: { topics, obstacles: listObstacles() } }
+      }),
     migrate: addObstacles,
     isRoutine: () => true,
     summary: ({ topics }) => plural(topics.length, 'topic'),

@@ -61,7 +61,7 @@ describe('the guards', () => {
   it('wait for missing information, and say so once', async () => {
     const { run, events } = prepare(answering([FOG], [FOG], [FOG], [FOG], [], [FOG], []))
     expect(await run()).toMatchObject(ACTED)
-    expect(JSON.stringify(events).match(/refuses: fog; trying again for up to 1 s/g)).toHaveLength(2)
+    expect(JSON.stringify(events).match(/looking again: [^"]*refuses: fog/g)).toHaveLength(2)
   })
 
   it('are not forced if the information arrives in time', async () => {

@@ -353,7 +353,7 @@ describe('a recovery run on an unreliable system', () => {
     const room = createRoom('hall')
     const never = new Promise<undefined>(() => {})
     const step = switchOn(room, 'hall')
-    const tick = (at: ReturnType<typeof prepareLampRun>) => void at.simulation.clock.sleep(60_000)
+    const tick = (at: ReturnType<typeof prepareLampRun>) => void at.simulation.clock.sleep(600_000)
     const hungAct = prepareLampRun(room, makeLampRunbook({ ...step, act: () => never } as typeof step))
     tick(hungAct)
     expect(await executeRun(hungAct.deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
@@ -386,7 +386,7 @@ describe('a recovery run on an unreliable system', () => {
     expect(at.events.at(-1)).toMatchObject({ type: 'run.finished', exitCode: 7 })
   })
 
-  it('writes nothing more once its lock was taken over', async () => {
+  it('changes nothing and journals only its ending once its lock was taken over', async () => {
     const room = createRoom('hall')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')))
     const answer = async () => {
@@ -401,7 +401,7 @@ describe('a recovery run on an unreliable system', () => {
     }
     const result = await executeRun(slow)
     expect(result).toMatchObject({ outcome: 'failed' })
-    expect(listEntryTypes(readRunJournal(at, result.run)).at(-1)).toBe('gate.asked')
+    expect(listEntryTypes(readRunJournal(at, result.run)).slice(-2)).toEqual(['gate.asked', 'run.finished'])
     expect(room.switched).toEqual([])
   })
 
@@ -458,7 +458,7 @@ describe('a recovery run on an unreliable system', () => {
     })
     expect(await executeRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(at.events.filter(({ type }) => type === 'note')).toMatchObject([
-      { text: 'quorum-majority refuses: fog; trying again for up to 30 s' },
+      { text: 'looking again: quorum-majority refuses: fog' },
     ])
   })
 

@@ -1,0 +1,39 @@
+// Notes when a run has last missed an answer, in a survey or in a request of a task. ask-again.ts waits by it.
+
+import { hasAnyAnswer, hasMissedAnswer, isMissedAnswer } from '../model/missed-answers.ts'
+import type { Survey } from '../model/survey.ts'
+import type { Clock } from '../ports/clock.ts'
+import { interceptRequests } from '../ports/intercept.ts'
+import type { Millis } from '../units.ts'
+
+const NEVER = Number.NEGATIVE_INFINITY
+
+export class AnswerLog {
+  readonly #clock: Clock
+  /** Until Kafka or its quorum has answered once, silence more likely means a wrong address than a bad network. */
+  #hasContact = false
+  /** The times are those of the monotonic clock. */
+  readonly missedAt: Record<'survey' | 'read' | 'change', Millis> = { survey: NEVER, read: NEVER, change: NEVER }
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  noteSurvey(survey: Survey): void {
+    this.#hasContact ||= hasAnyAnswer(survey)
+    if (this.#hasContact && hasMissedAnswer(survey)) this.missedAt.survey = this.#clock.monotonic()
+  }
+
+  noteError(error: unknown, kind: 'read' | 'change'): void {
+    if (isMissedAnswer(error)) this.missedAt[kind] = this.#clock.monotonic()
+  }
+
+  /** Returns ports whose requests are noted as `kind` if they get no answer. */
+  watch<Ports extends object>(ports: Ports, kind: 'read' | 'change'): Ports {
+    return interceptRequests(ports, (send) => {
+      const answer = send()
+      if (answer instanceof Promise) answer.catch((error: unknown) => this.noteError(error, kind))
+      return answer
+    })
+  }
+}

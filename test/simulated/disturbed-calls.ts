@@ -1,0 +1,99 @@
+// Disturbs one call to a port in the recovery of a scenario's usual fault, and compares the run with an undisturbed one.
+import type { RunDeps } from '../../src/engine/interaction.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { KdrError } from '../../src/errors.ts'
+import { interceptRequests, type RequestInterceptor } from '../../src/ports/intercept.ts'
+import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
+import { seconds } from '../../src/units.ts'
+import { openUsualFault } from './usual-runs.ts'
+
+export const FIVE_SCENARIOS = ['single-broker', 'multi-broker', 'zookeeper', 'schema-registry', 'complete-loss']
+
+export const SEED = Number(process.env['KDR_SEED'] ?? 0)
+
+type Disturbance = 'fails' | 'times out' | 'is silent for 60 s' | 'loses its answer'
+
+interface Call {
+  readonly task: string
+  readonly name: string
+  readonly isChange: boolean
+}
+
+export interface DisturbedCall extends Call {
+  readonly index: number
+  readonly how: Disturbance
+}
+
+const noAnswer = () => new KdrError('the connection was reset', { code: 'broker-unreachable' })
+
+const play = async (id: string, disturbed?: DisturbedCall) => {
+  const { simulation, deps } = await openUsualFault(ALL_SCENARIOS.find((each) => each.id === id)!)
+  const calls: Call[] = []
+  let task = { id: '', isProbe: false }
+  let silence = { port: '', until: 0 }
+  let isWriting = false
+  let losesAnswer = false
+  simulation.state.hooks.hangs = (name) => {
+    const [port = ''] = name.split('.')
+    const isChange = isWriting && !task.isProbe
+    if (calls.push({ task: task.id, name, isChange }) - 1 !== disturbed?.index)
+      return port === silence.port && simulation.clock.now() < silence.until
+    if (disturbed.how === 'fails') throw noAnswer()
+    if (disturbed.how === 'is silent for 60 s') silence = { port, until: simulation.clock.now() + seconds(60) }
+    losesAnswer = disturbed.how === 'loses its answer'
+    return !losesAnswer
+  }
+  // A simulated call asks the hook before its first `await`.
+  const markWrite: RequestInterceptor = (send) => {
+    isWriting = true
+    losesAnswer = false
+    const answer = send()
+    isWriting = false
+    return losesAnswer ? Promise.resolve(answer).then(() => Promise.reject(noAnswer())) : answer
+  }
+  const watched: RunDeps<unknown> = {
+    ...deps,
+    write: interceptRequests(deps.write, markWrite),
+    events: (event) => {
+      if (event.type === 'step.started') task = { id: event.step, isProbe: event.effect === 'probe' }
+    },
+  }
+
+  let result = await executeRun(watched)
+  if (disturbed?.isChange && ['failed', 'unknown', 'stopped'].includes(result.exit)) {
+    await simulation.clock.sleep(seconds(60))
+    result = await executeRun(watched, result.run)
+  }
+  const nodeChanges = simulation.world.effects.filter(
+    ({ by, what }) => by === 'kdr' && ['start', 'stop'].includes(what),
+  )
+  // A disturbance takes time, so the run may miss its RTO.
+  const outcome = result.exit === 'breached' ? 'ok' : result.exit
+  const ending = `${outcome}, ${result.rpoRecords} lost, ${simulation.world.lost().length} gone, ${nodeChanges.length} starts and stops`
+  return { calls, ending, why: result.why }
+}
+
+/** Lists each distinct call of each task with each disturbance. `seed` chooses among the repetitions of a call. */
+export const planDisturbances = async (id: string, seed: number) => {
+  const usual = await play(id)
+  const repetitions = new Map<string, number[]>()
+  // Calls before the first task are the first contact, which fails at once.
+  for (const [index, { task, name }] of usual.calls.entries())
+    if (task !== '') repetitions.set(`${task} ${name}`, [...(repetitions.get(`${task} ${name}`) ?? []), index])
+  const cases = [...repetitions.values()].flatMap((indexes) => {
+    const index = indexes[seed % indexes.length]!
+    const call = usual.calls[index]!
+    const ways: Disturbance[] = ['fails', 'times out', 'is silent for 60 s']
+    return [...ways, ...(call.isChange ? (['loses its answer'] as const) : [])].map((how) => ({ ...call, index, how }))
+  })
+  /** Describes each of these runs that ends differently from the undisturbed one. */
+  const listDifferences = async (chosen: readonly DisturbedCall[]): Promise<string[]> => {
+    const differences: string[] = []
+    for (const each of chosen) {
+      const { ending, why } = await play(id, each)
+      if (ending !== usual.ending) differences.push(`${each.task}: ${each.name} ${each.how}: ${ending}: ${why}`)
+    }
+    return differences
+  }
+  return { cases, usualEnding: usual.ending, listDifferences }
+}

@@ -112,7 +112,13 @@ export const multiBrokerScenario: Scenario = {
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
   // These are the examples in the help. Each follows `kdr recover multi-broker`.
-  usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed', '--cluster prod --gone 3,4'],
+  usages: [
+    '--cluster prod --dry-run',
+    '--cluster prod',
+    '--cluster prod --if-needed',
+    '--cluster prod --gone 3,4',
+    '--cluster prod --parallel-pods --max-starts 5',
+  ],
   // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
   // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if just over half

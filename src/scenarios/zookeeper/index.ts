@@ -380,6 +380,7 @@ export const zookeeperScenario: Scenario = {
     '--cluster prod',
     '--cluster prod --if-needed',
     '--cluster prod --snapshot ./zk1-data.tar.gz',
+    '--cluster prod --max-starts 5',
   ],
   // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {

@@ -55,7 +55,7 @@ const SLOW_FILES = take(
 // Hundreds of runs in virtual time, so a busy machine does not change their results.
 const SIMULATION_FILES = take(
   'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
-  'simulated/(diagnose-screen|running-brokers|impolite-majorities|power-cut|start-groups|ordered-pods)',
+  'simulated/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
   'simulated/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 

@@ -13,6 +13,7 @@ import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { createSimulation, type Simulation, type SimulationOptions } from './simulation.ts'
+import { forbidUnaskedFacts } from './unasked-facts.ts'
 
 export const openSimulation = (options: Partial<SimulationOptions> = {}): Simulation =>
   createSimulation({ seed: 1, mode: 'zookeeper', ...options })
@@ -78,7 +79,7 @@ export const composeRun = (
     pace: { poll: 500, heartbeat: seconds(15) },
     ...overrides,
   }
-  return { deps, events }
+  return { deps: { ...deps, ...forbidUnaskedFacts(deps.scenario, deps.observe) }, events }
 }
 
 /** The journal of a real cluster: kdr resumes no run on a simulated one. */

@@ -34,6 +34,7 @@ import { composeRun, openSimulation } from './harness.ts'
 import { appendRecord, isServing, type MirrorConfig, REPLAY_FILTER, readLog, SimMirror } from './pair-mirror.ts'
 import { backUpSimulation } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
+import { forbidUnaskedFacts } from './unasked-facts.ts'
 
 export type Alias = 'a' | 'b'
 const CLUSTER_NAMES = { a: 'east', b: 'west' } as const
@@ -389,12 +390,11 @@ export class SimPair {
     } as const
     const deps = {
       ...composeRun(this.sims.b).deps,
-      scenario,
+      ...forbidUnaskedFacts(scenario, world.observe),
       options: { replay, store: null, thresholds: DEFAULT_HEALTH_THRESHOLDS },
       ports: world.ports,
       write: world.write,
       lock: world.lock,
-      observe: world.observe,
       approver: createGrantApprover(grants, 'shop'),
       mode: 'scripted',
       force,

@@ -14,6 +14,7 @@ import type { MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
+import { forbidUnaskedFacts } from './unasked-facts.ts'
 
 export const FIRST_TIMESTAMP = 1_767_225_600_000
 
@@ -139,7 +140,7 @@ export const composeRestore = (
   return {
     deps: {
       ...deps,
-      scenario,
+      ...forbidUnaskedFacts(scenario, deps.observe),
       options: { ...DEFAULT_RESTORE_OPTIONS, ...options },
     } as unknown as RunDeps<RestoreOptions>,
     events,

@@ -11,6 +11,7 @@ import { getZooKeeperView } from '../../src/judgement/survey-views.ts'
 import { listAllPartitions } from '../../src/model/facts.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
+import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { withFacts } from '../helpers/facts.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -18,6 +19,8 @@ import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'
 import { diagnoseNow, runCommand } from './follow-next.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
+import { takeSurvey } from './hidden-facts/judge-diagnosis.ts'
+import { hideRead, interceptReads } from './hidden-facts/reads.ts'
 import type { Simulation } from './simulation.ts'
 
 const inject = (simulation: Simulation, fault: Fault, broker?: number) =>
@@ -254,6 +257,16 @@ it.each(['fenced', 'deadlocked'] as const)(
     expect(listStops(simulation)).toEqual([])
   },
 )
+
+it('does not call a cluster healthy if the check of its controller gets no answer', async () => {
+  const simulation = openSimulation()
+  simulation.state.controllerStall = 'fenced'
+  const ports = interceptReads(simulation.ports, hideRead({ kind: 'coordination.get()', of: '/controller_epoch' }))
+  expect(diagnoseCluster(await takeSurvey(simulation, ports))).toMatchObject({
+    verdict: 'unknown',
+    because: expect.stringContaining('whether the controller still acts'),
+  })
+})
 
 describe('a node that has lost its broker id', () => {
   const loseIds = async (...ids: readonly number[]) => {

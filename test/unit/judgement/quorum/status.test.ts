@@ -24,6 +24,7 @@ import {
   makeHealthySurvey,
   TEST_SOURCE,
 } from '../../../helpers/survey.ts'
+import { hideFact } from '../../../simulated/hidden-facts/facts.ts'
 
 const NAMES = ['zk1', 'zk2', 'zk3'] as const
 
@@ -157,6 +158,10 @@ describe('starting a quorum node', () => {
       }),
     )
     expect(refused(makeHealthySurvey()).filter(({ guard }) => guard === 'G2')).toEqual([])
+    const withUnreadDisk = hideFact({ kind: 'members.volumes.state', of: 'zk1' })(of(null))
+    expect(refused(withUnreadDisk).map(({ because }) => because)).toContainEqual(
+      expect.stringContaining('have no cluster data'),
+    )
   })
 
   it('is refused while kdr cannot tell which cluster the running ensemble has', () => {

@@ -78,6 +78,9 @@ jobs:
         with:
           persist-credentials: false
       - uses: ./.github/actions/set-up
+      - name: Allow the user namespaces that Chromium's sandbox needs
+        if: matrix.tier == 'pages'
+        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: npm run build
       - run: node test/run.mjs "$TIER"
         env:

@@ -1,5 +1,6 @@
-// All output of kdr goes through the `Terminal` of this file. Results go to stdout; progress, notes and errors go to
-// stderr. The terminal also knows what the streams can show, and whether kdr can ask questions.
+// Commands print through the `Terminal` of this file; only the help and the team worker's replies bypass it. Results go
+// to stdout; progress, notes and errors go to stderr. The terminal also knows what the streams can show, and whether kdr
+// can ask questions.
 //
 // Text from outside, such as topic names and log lines, must not leak secrets or control the terminal. So kdr first
 // hides the secrets in every line, and then shows control characters as text. Its own colours travel through this as

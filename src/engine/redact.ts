@@ -37,7 +37,7 @@ const SECRET_ENV_PATTERN =
 /** Matches variables that only say where a secret is, or which kind of login to use. */
 const SECRET_POINTER_PATTERN = /_(FILE|PATH|DIR|DIRECTORY|NAME|NAMESPACE)$|^AZURE_TOKEN_CREDENTIALS$/i
 
-/** A secret of at least this length cannot occur in a name by accident, so it is always hidden. */
+/** A value of at least this length does not occur in a name by accident. */
 export const UNAMBIGUOUS_SECRET_CHARS = 16
 
 /** Tells whether a value could also be a topic, a node or a word of a command, like `prod`, `kafka-0` or `secret`. */

@@ -1,9 +1,5 @@
 // Defines the scenario in which the disk of one broker is full, or nearly full. kdr frees disk space in safe ways, and
 // starts the broker if it is down. This file has the scenario's diagnosis rules, flags and drill.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
@@ -78,15 +74,11 @@ export const diskFullScenario: Scenario = {
     broker: 'the broker whose disk is full, if kdr cannot tell',
     ifNeeded: 'with --broker: if that broker runs and has room again, verify the cluster instead of refusing',
   },
-  // These are the examples in the help. Each follows `kdr recover disk-full`.
   usages: ['--cluster prod --dry-run', '--cluster prod --broker 2', '--cluster prod --broker 2 --if-needed'],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [diskFullRule, diskNearlyFullRule],
     applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
   },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if `broker`, or
-  // else the first broker, were down with a full disk.
   example: (now, broker) => {
     if (!hasFacts(now, 'brokers')) return null
     const withBrokerDown = projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker]))
@@ -99,15 +91,9 @@ export const diskFullScenario: Scenario = {
       description: `as if the disk of broker ${id} were full`,
     }
   },
-  // kdr needs the usual permissions on the platform, such as stopping and starting nodes.
   need: () => 'recover',
-  // Besides the usual state of the cluster, the steps read the replication throttles.
   aspects: ['throttles'],
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault.
   drill: { faults: { 'fill-disk': {} }, usual: 'fill-disk' },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(DISK_FULL_STEPS),
   page: async () => (await import('./page.ts')).writeDiskFullPage,
   steps: async (sources) => {

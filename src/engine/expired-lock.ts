@@ -53,7 +53,11 @@ export const pauseWhileLockExpired = (context: RunContext, timeout: StallTimeout
   const throwIfRefused = () => {
     if (state.isRefused) throw new RenewedLateError()
   }
-  if (lock.isExpired === undefined) return { ports: deps.write, throwIfRefused }
+  const confirmLock = async (): Promise<void> => {
+    if (await timeout.exclude(waitForLockRenewal(context))) state.isRefused = true
+    throwIfRefused()
+  }
+  if (lock.isExpired === undefined) return { ports: deps.write, throwIfRefused, confirmLock }
   // All requests wait for one promise, so that record batches keep their order.
   let renewal: Promise<unknown> | null = null
 
@@ -71,5 +75,5 @@ export const pauseWhileLockExpired = (context: RunContext, timeout: StallTimeout
     state.hasBegun = true
     return request()
   })
-  return { ports, throwIfRefused }
+  return { ports, throwIfRefused, confirmLock }
 }

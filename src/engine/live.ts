@@ -483,6 +483,7 @@ const actOnce = async (
     ...world,
     // A probe writes only to kdr's own objects, so it is repeated like a read.
     change: context.answers.watch(writes.ports, step.effect === 'probe' ? 'read' : 'change'),
+    confirmLock: writes.confirmLock,
     extraTimeout: computeExtraTimeout(context),
     reportProgress: createStepReporter(context, step, key, timeout),
   }

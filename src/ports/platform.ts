@@ -516,7 +516,7 @@ export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
   /** How long a wait outlasts a platform that does not answer, or an image that cannot be pulled. Omitted: not at all. */
   readonly stallTimeout?: Millis
   /** Called before the rebuild goes on after a wait. It throws if the run may no longer change the cluster. */
-  readonly confirmLock?: () => Promise<void>
+  readonly confirmLock?: (() => Promise<void>) | undefined
   /** The id of the run, for the marks that it leaves. */
   readonly run?: string
 }

@@ -140,6 +140,11 @@ export interface WriteWorld extends ReadWorld {
   readonly kafka: KafkaReader
   readonly registry: SchemaRegistryReader
   readonly change: WritePorts
+  /**
+   * For a single call of `change` that waits and then changes more. Throws if the lock is lost, or if it had expired, so
+   * that the guards must run again. Only an `act` has it.
+   */
+  readonly confirmLock?: () => Promise<void>
 }
 
 // Files that the operator names. A run reads them when it needs them, and again after a resume.

@@ -6,6 +6,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { composeBackupRestore } from './usual-runs.ts'
 
@@ -90,4 +91,25 @@ it('pauses a load while the lock is expired, and finishes it afterwards', async 
   expect(notes).toContainEqual(expect.stringContaining('has renewed'))
   expect(wasExpired.length).toBeGreaterThan(1)
   expect(wasExpired).not.toContain(true)
+})
+
+it.each([
+  ['begins again after a late renewal', false, ['waits', 'waits', 'deploys']],
+  ['ends if the lock was taken over', true, ['waits']],
+])('a rebuild that waits while the lock expires %s', async (_, isTakenOver, expected) => {
+  const { deps, expire } = withExpiringLock(composeRebuild(await openLostCluster()).deps, seconds(45), isTakenOver)
+  const { builder } = deps.write.platform
+  if (!builder) throw new Error('the simulation cannot rebuild')
+  const calls: string[] = []
+  const deploy: typeof builder.deploy = async (files, request, signal) => {
+    calls.push('waits')
+    expire()
+    await request.confirmLock?.()
+    calls.push('deploys')
+    return builder.deploy(files, request, signal)
+  }
+  const platform = { ...deps.write.platform, builder: { ...builder, deploy } }
+  const result = await executeRun({ ...deps, write: { ...deps.write, platform } })
+  expect(calls.slice(0, 3)).toEqual(expected)
+  expect(result.exit === 'ok', result.why).toBe(!isTakenOver)
 })

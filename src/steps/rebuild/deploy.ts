@@ -198,9 +198,10 @@ export const buildDeployStep = (
         world.interruptSignal.throwIfAborted()
         world.reportProgress({ detail })
       }
+      const { run, stallTimeout, confirmLock } = world
       await world.change.platform.builder?.deploy(
         files,
-        { digest, lost, registered: createRegistrationPoll(world), report, run: world.run },
+        { digest, lost, registered: createRegistrationPoll(world), report, run, stallTimeout, confirmLock },
         signal,
       )
     },

@@ -41,7 +41,7 @@ import {
   REBUILD_ANNOTATION,
   type StatefulSetScale,
 } from './statefulsets.ts'
-import { createPodStartCheck, pollThroughOutages, type RebuildWait } from './waits.ts'
+import { askThroughOutages, createPodStartCheck, type RebuildWait } from './waits.ts'
 
 /** The phases of a volume without a claim. Failed means that Kubernetes could not delete it after its claim. */
 const UNBOUND_PHASES = ['Released', 'Available', 'Failed']
@@ -199,10 +199,9 @@ const updateRebuildMarks = async (
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal)
 }
 
-const removeRebuildMarks = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<true> => {
+const removeRebuildMarks = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<void> => {
   for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
     await writeRebuildMark(client, statefulSet, null, signal)
-  return true
 }
 
 const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean =>
@@ -211,7 +210,7 @@ const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean =>
 /**
  * Waits until every pod is ready in the StatefulSets that `predicate` selects. Throws `image-missing`, `start-failed`.
  */
-export const waitForStatefulSets = (
+export const waitForStatefulSets = async (
   { client, selectors }: KubeRebuildContext,
   predicate: (statefulSet: V1StatefulSet) => boolean,
   request: RebuildWait & Pick<DeployRequest, 'registered'>,
@@ -233,7 +232,11 @@ export const waitForStatefulSets = (
     else request.report?.(`waiting for Kubernetes to pull again: ${failedPull.message}`)
     return false
   }
-  return pollThroughOutages(areReady, request, signal)
+  await poll(systemClock, () => askThroughOutages(areReady, request, signal), {
+    until: Boolean,
+    every: POLL_INTERVAL_MS,
+    signal,
+  })
 }
 
 /** Applies a manifest. A StatefulSet of the cluster gets its rebuild mark in the same write that starts its pods. */
@@ -330,7 +333,7 @@ export const deployKubeCluster = async (
   request: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
-  const { digest, lost = [], registered, report } = request
+  const { digest, lost = [], registered } = request
   const { client, selectors } = context
   const plan = await planKubeRebuild(context, files, signal)
   if (plan.digest !== digest)
@@ -341,7 +344,7 @@ export const deployKubeCluster = async (
     })
 
   // The deletion of a namespace releases its volumes, so it must end before the check for them.
-  for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, report, signal)
+  for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, request, signal)
   await refuseUnboundVolumes(context, lost, signal)
   // If an earlier rebuild has begun, the data on the claims is that of the new cluster.
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
@@ -361,5 +364,5 @@ export const deployKubeCluster = async (
   // `registered` asks Kafka whether every broker is registered. Only then is the rebuild finished.
   if (registered !== undefined)
     await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
-  await pollThroughOutages((attempt) => removeRebuildMarks(context, attempt), request, signal)
+  await askThroughOutages((attempt) => removeRebuildMarks(context, attempt), request, signal)
 }

@@ -3,7 +3,6 @@ import type { V1Namespace } from '@kubernetes/client-node'
 import { compact, pick, unique } from '../../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import type { DeployRequest } from '../../../ports/platform.ts'
 import { poll } from '../../../ports/retry.ts'
 import { seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
@@ -11,6 +10,7 @@ import type { KubeClient } from '../client.ts'
 import { formatClientKubectl } from '../kubectl-commands.ts'
 import { IDENTITY_ANNOTATION, toLostNamespaceId } from '../lease.ts'
 import { createKubeObject, type KubeManifest, nullIfNotFound } from '../objects.ts'
+import { askThroughOutages, type RebuildWait } from './waits.ts'
 
 /** Reads a namespace, or returns null if it does not exist. */
 export const readNamespace = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1Namespace | null> =>
@@ -75,13 +75,13 @@ export const createLostNamespace = async (
 export const waitForNamespaceDeletion = (
   client: KubeClient,
   name: string,
-  report: DeployRequest['report'],
+  wait: RebuildWait,
   signal: AbortSignal,
 ): Promise<unknown> =>
-  poll(systemClock, () => readNamespace(client, name, signal), {
+  poll(systemClock, () => askThroughOutages((attempt) => readNamespace(client, name, attempt), wait, signal), {
     until: (namespace) => namespace?.metadata?.deletionTimestamp === undefined,
     onWait: () =>
-      report?.(
+      wait.report?.(
         `namespace ${name} is Terminating: ${formatClientKubectl(client, `describe namespace ${name}`, 'cluster')} shows what is left`,
       ),
     every: seconds(1),

@@ -2,7 +2,7 @@
 import type { V1Pod } from '@kubernetes/client-node'
 import { errorMessage, type KdrError } from '../../../errors.ts'
 import type { DeployRequest } from '../../../ports/platform.ts'
-import { poll, retry } from '../../../ports/retry.ts'
+import { retry } from '../../../ports/retry.ts'
 import { type Millis, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { KubeClient } from '../client.ts'
@@ -11,31 +11,30 @@ import { isTransientKubeError } from '../retry.ts'
 
 export type RebuildWait = Pick<DeployRequest, 'report' | 'stallTimeout' | 'confirmLock'>
 
-const POLL_INTERVAL_MS = seconds(1)
+const RETRY_INTERVAL_MS = seconds(1)
 /** Ends an attempt whose connection has stalled. An attempt makes several requests. */
 const ATTEMPT_TIMEOUT_MS = seconds(30)
 
-/** Repeats `isDone` until it returns true. It may write only what it has just read to be missing. */
-export const pollThroughOutages = async (
-  isDone: (signal: AbortSignal) => Promise<boolean>,
+/** Repeats `ask` until the API server answers. It may write only what it has just read to be missing. */
+export const askThroughOutages = async <T>(
+  ask: (signal: AbortSignal) => Promise<T>,
   { report, stallTimeout = 0, confirmLock }: RebuildWait,
   signal: AbortSignal,
-): Promise<void> => {
-  const attempt = async (): Promise<boolean> => {
+): Promise<T> => {
+  const attempt = async (): Promise<T> => {
     // During an outage the Lease may expire, and a colleague may take it.
     await confirmLock?.()
-    return isDone(AbortSignal.any([signal, systemClock.deadline(ATTEMPT_TIMEOUT_MS)]))
+    return ask(AbortSignal.any([signal, systemClock.deadline(ATTEMPT_TIMEOUT_MS)]))
   }
-  const askUntilAnswered = () =>
-    retry(systemClock, attempt, {
-      when: (error) => !signal.aborted && isTransientKubeError(error),
-      every: POLL_INTERVAL_MS,
-      timeout: stallTimeout,
-      signal,
-      onWait: (error) => report?.(`waiting for the API server: ${errorMessage(error)}`),
-    })
-  await poll(systemClock, askUntilAnswered, { until: Boolean, every: POLL_INTERVAL_MS, signal })
+  const answer = await retry(systemClock, attempt, {
+    when: (error) => !signal.aborted && isTransientKubeError(error),
+    every: RETRY_INTERVAL_MS,
+    timeout: stallTimeout,
+    signal,
+    onWait: (error) => report?.(`waiting for the API server: ${errorMessage(error)}`),
+  })
   await confirmLock?.()
+  return answer
 }
 
 /** The image's name is wrong, or the registry has refused it. Another pull would fail in the same way. */

@@ -28,6 +28,7 @@ import {
 } from '../objects.ts'
 import { createLostNamespace } from '../rebuild/namespaces.ts'
 import { deleteLostClaim } from '../rebuild/statefulsets.ts'
+import { askThroughOutages, type RebuildWait } from '../rebuild/waits.ts'
 import { listResources } from '../resources.ts'
 import { dryRunCreations, toCreatableObject } from './convert.ts'
 import {
@@ -59,7 +60,7 @@ import {
 import { MANAGED_ANNOTATION, UNMANAGED_BY_KDR } from './topics.ts'
 import { getVolumeClaim, retainVolume } from './volumes.ts'
 
-interface StrimziRebuild extends Pick<DeployRequest, 'report'> {
+interface StrimziRebuild extends RebuildWait {
   readonly client: KubeClient
   readonly source: SavedDeploymentSource
   readonly state: StrimziRebuildState
@@ -70,9 +71,10 @@ interface StrimziRebuild extends Pick<DeployRequest, 'report'> {
  * Polls until `findPending` returns null instead of a text about what is still missing. Without `timeout`, only the
  * signal ends the wait.
  */
-const waitFor = ({ report, signal }: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) => {
+const waitFor = (rebuild: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) => {
+  const { report, signal } = rebuild
   let reported: string | null = null
-  return poll(systemClock, findPending, {
+  return poll(systemClock, () => askThroughOutages(findPending, rebuild, signal), {
     until: (pending) => pending === null,
     // Only a changed text is reported. `findPending` may report too, and two alternating texts would print at every
     // poll.
@@ -308,12 +310,12 @@ const waitForCluster = async (rebuild: StrimziRebuild, registered: DeployRequest
 export const rebuildStrimziCluster = async (
   client: KubeClient,
   source: SavedDeploymentSource,
-  { digest, registered, report, run = 'rebuild' }: DeployRequest,
+  { digest, registered, report, stallTimeout, confirmLock, run = 'rebuild' }: DeployRequest,
   signal: AbortSignal,
 ): Promise<void> => {
   const state = await inspectRebuild(client, source, signal)
   const { name, kafka, kept, keptVolumes, replacesCas } = state
-  const rebuild = { client, source, state, signal, ...omitUndefined({ report }) }
+  const rebuild = { client, source, state, signal, ...omitUndefined({ report, stallTimeout, confirmLock }) }
   if (toStrimziPlan(state, source, client.namespace).digest !== digest)
     throw new KdrError(`the volumes of Kafka ${name} have changed since kdr showed what it would create`, {
       code: 'deployment-changed',

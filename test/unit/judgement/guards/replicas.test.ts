@@ -4,6 +4,7 @@ import {
   checkForeignFolders,
   recordLossAtStartGuard,
   recordLossGuard,
+  recordLossOnNodesGuard,
   recordLossOnRestartGuard,
 } from '../../../../src/judgement/guards/replicas.ts'
 import type { ReplicaFacts } from '../../../../src/judgement/loss/compare-replicas.ts'
@@ -256,6 +257,16 @@ describe('the brokers that are checked', () => {
     ['a broker on an unknown node, which blank-disk judges', changeBroker(now, 1, { member: UNKNOWN_VALUE })],
     ['a cut log that starts with it', holdingTogether(now, 'kafka1', 'kafka2'), LOSS],
   ])
+  const startingNode = (name: string) =>
+    checking(
+      recordLossOnNodesGuard(facts, () => [name]),
+      null,
+    )
+  itJudges(startingNode('kafka2'), [
+    ['the node of a cut log', now, LOSS],
+    ['that node if the brokers are unread', hiding(now, 'brokers'), 'UNCLEAN waits: *[kafka2]'],
+  ])
+  itJudges(startingNode('ctl1'), [['a controller if the brokers are unread', hiding(now, 'brokers')]])
   itJudges(checking(recordLossOnRestartGuard(facts), { broker: 2 }), [
     ['the stop of a cut log that stays stopped', now],
     ['that stop if the platform starts the broker again', changeNode(now, 'kafka2', { restartPolicy: 'always' }), LOSS],

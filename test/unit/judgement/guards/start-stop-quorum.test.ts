@@ -222,6 +222,12 @@ describe('blank-disk before a ZooKeeper server starts', () => {
       'G2: *no cluster data',
     ],
     ['data after a quorum without a cluster has ended', withoutId(zookeeper(false, 'stopped', 'idle', 'stopped'))],
+    [
+      'an unread disk next to a quorum without a cluster',
+      withoutId(zookeeper(true, 'stopped unread', 'serves', 'serves')),
+      'G2: *no cluster data',
+    ],
+    ['an empty disk next to such a quorum', withoutId(zookeeper(true, 'stopped blank', 'serves', 'serves'))],
     ['an empty disk next to a quorum', zookeeper(true, 'stopped blank', 'stopped', ...THREE)],
     ['an empty disk that already waits to join', zookeeper(true, 'idle blank', 'serves', 'serves')],
     [

@@ -155,7 +155,9 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
 
     // Other threads go on loading after an error, and must not hide it as the last signal.
     if (LOADED_LOG_PATTERN.test(line) && signals.some((signal) => signal.kind === 'fatal')) continue
-    if (kind === 'log-recovery') signals = signals.filter((signal) => signal.kind !== kind)
+    // A KRaft broker loads its logs only once it has registered, so an earlier refusal of that is over.
+    if (kind === 'log-recovery')
+      signals = signals.filter((signal) => signal.kind !== kind && signal.kind !== 'node-exists')
 
     const last = signals.at(-1)
     if (last?.kind !== kind || (kind === 'fatal' && getFullLine(last) !== line)) {

@@ -119,7 +119,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
     const loaded = [...counted, 'Loaded 60 logs in 2400000ms']
 
     it('is left running while it counts them up', async () => {
-      expect(await diagnoseAfter(counted, seconds(5))).toMatchObject({
+      expect(await diagnoseAfter(['error DUPLICATE_BROKER_REGISTRATION', ...counted], seconds(5))).toMatchObject({
         restart: 'wait',
         because: expect.stringContaining('16/60'),
       })

@@ -221,6 +221,8 @@ clusters:
   #     url: http://prometheus:9090
   #     labels: { namespace: kafka }
   #     # ca and auth as for connect.
+  #   # A run asks again for this long when it gets no answer. Flag: --stall-timeout.
+  #   stallTimeout: 5m
   #   # kdr checks the cluster again this long after a verified recovery.
   #   stability:
   #     interval: 60s

@@ -1,7 +1,7 @@
 // Tells a missed answer from an outage. An answer is missed if its server may be running, and has not refused kdr.
 
 import { hasCode } from '../errors.ts'
-import { isKnownFalse, isKnownTrue, isUnknownBecause, mayStillCome, toUnknownCode } from './known.ts'
+import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown } from './node.ts'
 import { findBrokerNode, type Survey } from './survey.ts'
 
@@ -19,6 +19,8 @@ const BROKER_FACTS = [
   'rights',
   'clients',
 ] as const
+
+const wasAsked = (fact: Known<unknown>): boolean => !('code' in fact && fact.code === 'not-asked')
 
 const mayRun = (node: ClusterNode | undefined): boolean => node === undefined || !isNodeDown(node)
 
@@ -38,7 +40,10 @@ const hasMissedBroker = (survey: Survey): boolean => {
     .filter(({ id, registered }) => !isKnownFalse(registered) && mayRun(findBrokerNode(survey, id)))
     .some(({ reachable, registered }) =>
       isKnownTrue(reachable)
-        ? mayStillCome(registered) || BROKER_FACTS.some((fact) => mayStillCome(survey[fact]))
+        ? mayStillCome(registered) ||
+          BROKER_FACTS.map((fact) => survey[fact])
+            .filter(wasAsked)
+            .some(mayStillCome)
         : mayStillCome(reachable),
     )
 }
@@ -49,9 +54,9 @@ export const hasMissedAnswer = (survey: Survey): boolean =>
   mayStillCome(survey.members) ||
   hasMissedQuorum(survey) ||
   hasMissedBroker(survey) ||
-  [survey.applications, survey.volumes, survey.deployment, survey.registry].some((fact) =>
-    isUnknownBecause(fact, 'timeout'),
-  )
+  [survey.applications, survey.volumes, survey.deployment, survey.registry]
+    .filter(wasAsked)
+    .some((fact) => isUnknownBecause(fact, 'timeout'))
 
 /** Whether Kafka or its quorum has answered, or the platform shows that no node runs which could. */
 export const hasAnyAnswer = ({ brokers, coordination, contents, members }: Survey): boolean =>

@@ -32,7 +32,6 @@ import {
   ruleUnknown,
 } from './diagnosis/rules.ts'
 import { joinTruncated } from './findings.ts'
-import { toSchemaRestoreCommand } from './store-evidence.ts'
 
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
 const REGISTRY_STARTUP_MS = minutes(2)
@@ -407,6 +406,6 @@ export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisConte
   const { backup, versions } = lostSchemas
   return {
     ...ruleMatches('schema-registry', describe(versions.map(describeSchemaVersion), `${backup} has`), view.stored.by),
-    advice: advise`${kdrNext(...toSchemaRestoreCommand(lostSchemas))} restores them; do that before new schemas take their ids`,
+    advice: advise`${kdrNext('recover', 'schema-registry', '--backup', lostSchemas.backup)} restores them; do that before new schemas take their ids`,
   }
 }

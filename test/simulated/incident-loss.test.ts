@@ -51,6 +51,8 @@ const recover = async (simulation: Simulation, given: Parameters<typeof composeR
     composeRun(simulation, { scenario: singleBrokerRunbook, pace, ...given }).deps,
     resumed,
   )
+  // A run that stops at a declined start leaves the earlier brokers of that group starting.
+  if (result.exit === 'stopped') await simulation.clock.sleep(seconds(30))
   const summary = readRunSummary(simulation.store, result.run)
   const report = buildIncidentReport({ ...summary, unreadable: null, detected: null, earlier: null, next: null })
   const ending = summary.finished && formatRunEnding(summary.finished, summary.started).join('\n')

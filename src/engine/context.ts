@@ -34,6 +34,7 @@ import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './intera
 import { type Journal, readJournal } from './journal.ts'
 import { toOutlineField } from './outline.ts'
 import { buildPreview } from './preview.ts'
+import { redactManifest } from './redact-manifest.ts'
 import type { RunState } from './run-state.ts'
 import type { FailedReads } from './step/fields.ts'
 import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
@@ -418,14 +419,15 @@ export class RunContext {
       this.journal.record({ type: 'evidence.kept', file, sha256 })
       return file
     }
-    const saveEvidence: ReadWorld['saveEvidence'] = (name, content) => {
+    const saveEvidence: ReadWorld['saveEvidence'] = (name, content, kind) => {
       const isLog = /\.(log|txt)$/.test(name)
-      const clean = deps.redact(typeof content === 'string' ? content : content(), { isLog })
+      const text = typeof content === 'string' ? content : content()
+      const clean = kind === 'manifest' ? redactManifest(text, deps.redact) : deps.redact(text, { isLog })
       try {
         return recordEvidence(folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
       } catch (error) {
-        // Evidence explains what happened. The recovery can continue without it.
-        if (!hasCode(error, 'no-room')) throw error
+        // Evidence explains what happened. The recovery can continue without it, but a resume may need a manifest.
+        if (kind === 'manifest' || !hasCode(error, 'no-room')) throw error
         journal.note(`${name} could not be saved: ${errorMessage(error)}`)
         return `${name} (no room for it)`
       }

@@ -102,7 +102,7 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
    * Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call
    * `content`.
    */
-  saveEvidence(name: string, content: string | (() => string)): string
+  saveEvidence(name: string, content: string | (() => string), kind?: 'manifest'): string
   /** Saves bytes unchanged and without redaction, and returns the path. A dry run does not read `source`. */
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
   /** The run's folder. The paths that `saveEvidence` and `saveFile` return are relative to it. */

@@ -30,7 +30,7 @@ export const createCutOffSets = (): Step =>
 
       const sets = missing.map(({ name, file }) => ({ name, path: `${world.folder}/${file}` }))
       for (const { name, path } of sets) {
-        // The file stays on the machine that saved it, and older releases have redacted it.
+        // The file stays on the machine that saved it, and lacks any password that was written directly in it.
         const manifest = await world.files.read(path).catch(() => null)
         if (manifest !== null && findRedactedText(manifest) === null) continue
         const problem = manifest === null ? 'cannot be read on this machine' : 'lacks its secrets'

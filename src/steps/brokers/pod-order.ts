@@ -252,10 +252,6 @@ interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly buildNeedCheck: (now: PodSurvey) => (node: ClusterNode) => boolean
 }
 
-async function* toBytes(text: string): AsyncGenerator<Uint8Array> {
-  yield new TextEncoder().encode(text)
-}
-
 /** Builds a step that recreates the affected StatefulSets with another podManagementPolicy, keeping their pods. */
 const buildPolicyChangeStep = (
   order: Decision<PodOrderCheck>,
@@ -309,8 +305,7 @@ const buildPolicyChangeStep = (
       const { workloads } = world.change.platform
       if (workloads === null) throw new Error('this platform has no StatefulSets')
       for (const { name, version, replicas } of sets) {
-        // A resume may have to create the StatefulSet from this file, so it must not be redacted.
-        const save = (manifest: string) => world.saveFile(nameManifestFile(spec.id, name), toBytes(manifest))
+        const save = (manifest: string) => world.saveEvidence(nameManifestFile(spec.id, name), manifest, 'manifest')
         await workloads.recreate({ name, version }, { podManagementPolicy: policy, replicas }, save, signal)
       }
     },

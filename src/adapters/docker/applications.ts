@@ -1,6 +1,6 @@
-// Finds the Compose services that use a cluster, stops them for a rebuild of the cluster, and starts them again. An
-// application that kdr keeps stopped is called held. Its containers are not removed, and a marker volume (see
-// rebuild-markers.ts) records how many of them were running.
+// Finds the Compose services that use a cluster, stops them for a rebuild of the cluster, and starts them again. The
+// containers of a held application are not removed, and a marker volume (see rebuild-markers.ts) records how many of
+// them were running.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'

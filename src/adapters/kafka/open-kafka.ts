@@ -121,7 +121,7 @@ export const openKafka = (
       producer.close()
       cluster.close()
     },
-    // A canary is a temporary topic with which kdr tests the cluster. These three methods refuse any other topic.
+    // These three methods refuse any topic that is not a canary.
     createTopic: async (name, assignments, configs, signal) => {
       assertCanaryTopic(name)
       await createCanaryTopic(cluster, name, assignments, configs, signal)

@@ -62,7 +62,7 @@ export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
   }
 }
 
-/** Returns the lock's fencing token, a number that rises with each holder. A `LockHolder` calls it `fence`. */
+/** Returns the lock's fencing token. A `LockHolder` calls it `fence`. */
 const getFencingToken = (lease: V1Lease): number => lease.spec?.leaseTransitions ?? 0
 
 /**

@@ -1,6 +1,6 @@
 // Lists, stops and starts the applications of a cluster of local processes: its Schema Registries, and the nodes with
-// the role `service`. kdr keeps such an application stopped ("held") while it rebuilds the cluster. A file named `held`
-// in the node's home folder then records how many instances were running.
+// the role `service`. kdr holds such an application while it rebuilds the cluster. A file named `held` in the node's
+// home folder then records how many instances were running.
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { KdrError } from '../../errors.ts'

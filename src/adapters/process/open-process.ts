@@ -1,5 +1,5 @@
 // Implements kdr's platform interfaces (`PlatformReader` and `PlatformWriter`) for a cluster whose nodes are Java
-// processes on this machine. kdr's labs, its practice clusters, run in this way.
+// processes on this machine. kdr's labs run in this way.
 import { realpathSync } from 'node:fs'
 import { connect, Socket } from 'node:net'
 import type { Duplex } from 'node:stream'

@@ -1,5 +1,5 @@
 // Defines, reads and writes the state file of a cluster of local processes. This JSON file says which nodes there are
-// and how each is started. kdr writes one for each lab (practice cluster) that it runs as processes.
+// and how each is started. kdr writes one for each lab that it runs as processes.
 //
 // The file has no process ids. kdr finds a process by the properties file on its command line, so it loses track of no
 // process if it dies between starting one and writing the file.

@@ -1,5 +1,4 @@
-// Injects the faults of drills into the simulated cluster. Each fault hits the same nodes in the same way as in a lab,
-// which is a test cluster of real processes.
+// Injects the faults of drills into the simulated cluster. Each fault hits the same nodes in the same way as in a lab.
 //
 // Most faults are described by a recipe (src/ports/faults.ts), which says which nodes the fault `hits` and with what
 // action. The others take several steps, and have a function of their own here.

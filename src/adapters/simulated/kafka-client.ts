@@ -1,8 +1,7 @@
 // How a client reaches the simulated brokers, and what it reads from their logs: offsets, epochs and records.
 //
-// An answer of the type `Known` is either a value or the reason why it is unknown. Both name their source, which the
-// code calls `by`. A node that is `paused` hangs, so a request to it takes the client's timeout. A node that is
-// `refusing` runs, but accepts no new connection.
+// A `Known` answer names its source, which the code calls `by`. A node that is `paused` hangs, so a request to it takes
+// the client's timeout. A node that is `refusing` runs, but accepts no new connection.
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'

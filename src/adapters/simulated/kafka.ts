@@ -1,9 +1,8 @@
 // Answers kdr's Kafka requests from the simulated cluster: Metadata, the quorum, settings, elections, and test writes
 // to kdr's own topics. As in Kafka, Metadata keeps returning the old state while the cluster has no quorum.
 //
-// An answer of the type `Known` is either a value or the reason why it is unknown. Both name their source, which the
-// code calls `by`. `call` and its variants (port-calls.ts) run one request of kdr, under a name by which a test can
-// make it hang. `record` notes a change that kdr has made, for tests to check.
+// A `Known` answer names its source, which the code calls `by`. `call` and its variants (port-calls.ts) run one request
+// of kdr, under a name by which a test can make it hang. `record` notes a change that kdr has made, for tests to check.
 import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'

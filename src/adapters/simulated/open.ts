@@ -1,8 +1,8 @@
 // The entry point of the simulation. A world is a simulated cluster together with kdr's run folders, locks and input
 // files. It is deterministic: the same seed and the same calls give exactly the same run.
 //
-// A life is one simulated kdr process. It gets its own ports, which are the interfaces through which kdr reaches the
-// outside. A test can kill a life and start another, while the world stays.
+// A life is one simulated kdr process. It gets its own ports. A test can kill a life and start another, while the world
+// stays.
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
 import type { Instant } from '../../units.ts'
 import { createSimBackupReader, createSimRestoreWriter } from './backup.ts'

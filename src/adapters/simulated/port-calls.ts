@@ -1,5 +1,5 @@
-// Wraps every call that kdr makes to the simulation through one of its interfaces (ports). A call takes a few virtual
-// milliseconds, hangs if a test has ordered that, and fails if the simulated kdr process was killed.
+// Wraps every call that kdr makes to the simulation through one of its ports. A call takes a few virtual milliseconds,
+// hangs if a test has ordered that, and fails if the simulated kdr process was killed.
 import type { Millis } from '../../units.ts'
 import { type ProcessLife, type SeededRandom, sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'

@@ -75,10 +75,7 @@ type StoreLockOwner = Readonly<{
   lease?: Millis | undefined
 }>
 
-/**
- * Builds the error for a store that another kdr has locked. It is transient if the holder has a lease, which is a lock
- * for short work that expires unless it is renewed.
- */
+/** Builds the error for a store that another kdr has locked. It is transient if the holder has a lease. */
 export const storeLockedError = (where: string, owner: StoreLockOwner | null, hint: string): KdrError => {
   const holder =
     owner === null

@@ -123,8 +123,8 @@ const acquireRunLock = async (
 }
 
 /**
- * Returns the run lock, with one file for each cluster in `<root>/locks/`. The lock's fencing token (`fence`) is a
- * number that rises with each holder. It has a file of its own, which stays after a release.
+ * Returns the run lock, with one file for each cluster in `<root>/locks/`. The lock's fencing token (`fence`) has a
+ * file of its own, which stays after a release.
  */
 export const createFileLock = (root: string): RunLock => {
   const folder = join(root, 'locks')

@@ -1,6 +1,5 @@
-// Executes a team's own steps, which are commands and HTTP requests that the configuration adds to a run. Each gets
-// facts about the run, such as the cluster's name. A command gets them in its environment and on its standard input,
-// and a request in its body.
+// Executes a team's own steps. Each gets facts about the run, such as the cluster's name. A command gets them in its
+// environment and on its standard input, and a request in its body.
 import { basename, delimiter, dirname, isAbsolute, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'

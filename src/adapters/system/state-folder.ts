@@ -68,8 +68,8 @@ const findOtherDisk = (root: string): string | null => {
 }
 
 /**
- * Returns the hint on how to run the same command with another state folder. If there are labs (local test clusters),
- * the hint keeps their old folder.
+ * Returns the hint on how to run the same command with another state folder. If there are labs, the hint keeps their
+ * old folder.
  */
 const formatOtherFolderHint = (root: string): string => {
   const found = findOtherDisk(root)

@@ -202,9 +202,8 @@ export const listAclBindings = async (
 }
 
 /**
- * Lists the ACLs that mark a restore's fence, which is the set of DENY ACLs that keeps clients out during a restore. An
- * empty list can be trusted, because any authorizer that has accepted these ACLs also lists them. Throws
- * `no-broker-answered`.
+ * Lists the ACLs that mark a restore's fence. An empty list can be trusted, because any authorizer that has accepted
+ * these ACLs also lists them. Throws `no-broker-answered`.
  */
 export const listFenceMarkers = async (
   cluster: ClusterClient,

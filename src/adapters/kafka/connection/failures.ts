@@ -9,8 +9,7 @@ import type { EndpointFailure } from './socket.ts'
 import { collectResponses } from './timeouts.ts'
 
 /**
- * Returns the result of `read`, or an unknown value with the reason if it fails. A `Known` is either a value or the
- * reason why kdr could not read it, and `by` names its source. Rejects only with the signal's reason.
+ * Returns the result of `read`, or an unknown value with the reason if it fails. Rejects only with the signal's reason.
  */
 export const readOrUnknown = <T>(
   by: string,

@@ -1,6 +1,5 @@
 // Finds the applications that use a cluster, scales them to 0 for a rebuild, and scales them up again. These are Schema
-// Registry, Connect, the workloads that the configuration names, and those whose settings have a broker's address. An
-// application that kdr keeps at 0 is called held.
+// Registry, Connect, the workloads that the configuration names, and those whose settings have a broker's address.
 import {
   PatchStrategy,
   setHeaderOptions,

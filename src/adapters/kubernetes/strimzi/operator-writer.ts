@@ -1,5 +1,5 @@
 // Implements `OperatorWriter` for Strimzi: it pauses and resumes the reconciliation of a Kafka, restarts the Cluster
-// Operator, and holds a node, which means keeping it stopped. Each call first reads the node and its resources again.
+// Operator, and holds a node. Each call first reads the node and its resources again.
 import { KdrError } from '../../../errors.ts'
 import { advise, kdrNext } from '../../../model/advice.ts'
 import { isKnownFalse } from '../../../model/known.ts'

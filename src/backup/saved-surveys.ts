@@ -1,5 +1,4 @@
-// A saved survey is a snapshot of a cluster's topics and offsets, against which kdr later measures a loss. This file
-// parses, stores and prunes saved surveys, and derives one from a backup.
+// This file parses, stores and prunes saved surveys, and derives one from a backup.
 //
 // Surveys are in a folder beside the backups, which listings of backups ignore. The name of a survey has its time, its
 // cluster and whether it is partial, so kdr can choose one without reading any. Parsing is strict, because damaged data

@@ -1,5 +1,5 @@
-// Lists, reads, writes and removes the small files in a backup store (a folder or a bucket), such as the summaries of
-// backups, lock markers and reports. All functions throw the store's errors.
+// Lists, reads, writes and removes the small files in a backup store, such as the summaries of backups, lock markers
+// and reports. All functions throw the store's errors.
 import { onCode } from '../errors.ts'
 import type { BackupStoreReader, BackupStoreWriter, StoredObject } from '../ports/backup-store.ts'
 

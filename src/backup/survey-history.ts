@@ -1,6 +1,5 @@
-// Finds the last state of a cluster before a loss, from its saved surveys. A saved survey is a snapshot of a cluster's
-// topics and offsets, without records. Restored topics have new ids, so a survey from after the loss has none of the
-// old ids. Topics may be lost at different times, so kdr searches for each one.
+// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey
+// from after the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
 import { iterateSavedPartitions, type SavedPartition, type SavedSurvey } from '../model/saved-survey.ts'
 import { type Instant, plural } from '../units.ts'
 import type { SavedSurveyFile } from './saved-surveys.ts'

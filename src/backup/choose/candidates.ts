@@ -3,9 +3,6 @@
 //
 // The listing of the store shows most defects. If it shows none, kdr also reads the manifests and tries the key. A
 // store may also have backups of other clusters: cluster ids and broker addresses tell them apart.
-//
-// A chain is a full backup with the incremental backups that continue it. The store is the folder or bucket that has
-// the backups.
 
 import { joinTruncated } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'

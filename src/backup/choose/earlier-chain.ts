@@ -1,7 +1,5 @@
 // Finds a backup of an earlier chain for a restore with --to-time. If the chain to restore begins after that time, it
 // cannot show how transactional, compacted or since deleted topics were then. An earlier chain can.
-//
-// A chain is a full backup with the incremental backups that continue it.
 import { groupBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -50,8 +48,8 @@ export const withEarlierChain = async (
   const open = (one: string) => source.open(one, () => {}, signal)
   const chain = await open(name)
   const [first] = chain.archives
-  // No earlier chain is needed if this one's first backup chose its end offsets (the cut) by that time. An archive of
-  // kdr's predecessor script (`lossy`) belongs to no chain.
+  // No earlier chain is needed if this one's first backup chose its cut by that time. An archive of kdr's predecessor
+  // script (`lossy`) belongs to no chain.
   if (first === undefined || chain.lossy !== null || (await readCutTime(first, signal)) <= toTime) return options
 
   const candidates = await listBackupsBefore(store, first.manifest.cluster_id, toTime, signal)

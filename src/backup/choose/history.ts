@@ -4,9 +4,8 @@
 // A cluster gets a new id when it is rebuilt. So the history of a cluster has the backups of its present id and of its
 // former ids, in the order in which they were made.
 //
-// A chain is a full backup with the incremental backups that continue it. The chains that cover a whole cluster are
-// numbered from 1, and that number is the chain's generation. A saved copy is the backup that `kdr recover topic` makes
-// of a topic before it deletes that topic. It is not one of the cluster's regular backups.
+// A saved copy is the backup that `kdr recover topic` makes of a topic before it deletes that topic. It is not one of
+// the cluster's regular backups.
 import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { PROTECT_NAME_PATTERN } from '../format/layout.ts'

@@ -1,7 +1,5 @@
 // Resolves the backup name `latest` to the newest readable backup of the right cluster. Also describes the later
 // backups that kdr had to skip, and the backups of other clusters in the store.
-//
-// The store is the folder or bucket that has the backups.
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'

@@ -1,7 +1,5 @@
 // Finds how far the newest backup or saved survey reaches in each partition, so that kdr can compare that with the logs
 // on the brokers' disks. No record is read, so no key is needed.
-//
-// A saved survey is a snapshot of a cluster's topics and offsets, without records.
 import { onCode } from '../../errors.ts'
 import { iterateSavedPartitions } from '../../model/saved-survey.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'

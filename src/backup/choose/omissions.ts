@@ -3,8 +3,6 @@
 //
 // Scheduled backups continue during a disaster. So a topic that was deleted or truncated shortly before the latest
 // backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned.
-//
-// A chain is a full backup with the incremental backups that continue it.
 import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'

@@ -1,7 +1,6 @@
 // Finds the backups that a new incremental backup could continue: the last one of each chain, the best first. A chain
-// is a full backup with the incremental backups that continue it. A chain is skipped if one of its backups is missing,
-// damaged, in an archive tier such as Glacier, or encrypted for other keys. Continuing it would succeed now, but fail
-// at the restore.
+// is skipped if one of its backups is missing, damaged, in an archive tier such as Glacier, or encrypted for other
+// keys. Continuing it would succeed now, but fail at the restore.
 //
 // The chains that cover a whole cluster are numbered from 1, and that number is the chain's generation. Other chains
 // have the generation 0. The `sequence` of a backup is its number in its chain, from 0 for the full backup.

@@ -1,8 +1,6 @@
 // Chooses the backup to restore a lost cluster from, before the run begins. If the newest backup cannot be used, kdr
 // does not silently take an older one. It lists the others with the loss of each, and prints the command for the next
 // best. It does the same if a backup proves unreadable during the restore.
-//
-// A chain is a full backup with the incremental backups that continue it.
 import { compact } from '../../collections.ts'
 import { type ExitName, KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'

@@ -1,9 +1,6 @@
 // Finds topics whose logs were truncated between two backups, as after a lost disk or an unclean election. The topic
 // keeps its id, and later backups have only the shorter log. So the backup before the truncation is the last copy of
 // those records.
-//
-// A chain is a full backup with the incremental backups that continue it. The chains that cover a whole cluster are
-// numbered from 1, and that number is the chain's generation.
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'

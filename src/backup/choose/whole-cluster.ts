@@ -1,8 +1,5 @@
 // Finds the newest backup that has every topic of a cluster. A backup that was limited with --topic is partial: it may
 // be newer, but it cannot restore the whole cluster.
-//
-// A chain is a full backup with the incremental backups that continue it. The chains that cover a whole cluster are
-// numbered from 1, and that number is the chain's generation.
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { PROTECT_NAME_PATTERN } from '../format/layout.ts'

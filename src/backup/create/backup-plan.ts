@@ -1,9 +1,5 @@
 // Plans a backup before kdr reads a record: its topics and metadata, the groups, how far to read each partition, and
 // the chain to continue. Each part that kdr cannot read makes the backup incomplete, with a reason.
-//
-// A chain is a full backup with the incremental backups that continue it. The cut is the set of offsets at which a
-// backup ends, chosen so that no transaction is split. The ports are the interfaces to Kafka, the backup store and the
-// clock.
 import { omitUndefined } from '../../collections.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { GroupOffsets, TopicListing } from '../../ports/kafka-backup.ts'

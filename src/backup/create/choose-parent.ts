@@ -2,8 +2,7 @@
 // one could continue (a possible parent), it collects facts from the store and the brokers. `judgeIncrement` in
 // incremental.ts then judges these facts.
 //
-// A chain is a full backup with the incremental backups that continue it. A read plan says which offsets of one
-// partition the backup reads. A gap is a range of offsets that a backup should have but lacks.
+// A read plan says which offsets of one partition the backup reads.
 //
 // A topic restarts if the backup cannot continue it, and reads it from its beginning again. `kdr protect` is the
 // process that makes a backup every few seconds. Only it passes `ports.cache`, which is how this file recognises it.

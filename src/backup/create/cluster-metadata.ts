@@ -157,7 +157,7 @@ export const captureClusterMetadata = async (
   const [described, excludedTopics] = [topics.map(describe), excluded.map(describe)]
   return {
     topics: described,
-    // The ACLs with which a running restore keeps clients out (its fence) are temporary, so they are not backed up.
+    // The fence of a running restore is temporary, so its ACLs are not backed up.
     acls: omitFenceAcls(valuesOrReport('ACLs', acls, accessProblems)),
     quotas: valuesOrReport('quotas', quotas, accessProblems),
     scramUsers: valuesOrReport('SCRAM users', users, accessProblems),

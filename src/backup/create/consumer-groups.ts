@@ -166,8 +166,8 @@ export const createPositionCounters = (
 }
 
 /**
- * Returns the counters for one shard, which is one process's share of the partitions. `createPositionCounters` cannot
- * be used for that, because it needs all partitions of each topic.
+ * Returns the counters for one shard. `createPositionCounters` cannot be used for that, because it needs all partitions
+ * of each topic.
  */
 export const createShardPositionCounters = (
   committed: CommittedOffsets,

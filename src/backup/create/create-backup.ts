@@ -7,9 +7,7 @@
 //    within the first minute, start again at 2.
 // 4. Write the manifest last, so that an interrupted backup leaves nothing that could pass for a backup.
 //
-// The store is the folder or bucket that has the backups. A chain is a full backup with the incremental backups that
-// continue it. The manifest inside an archive lists its partitions and entries; the manifest file beside it is a short
-// summary. A sharded backup is one that several processes share.
+// A sharded backup is one that several processes share.
 
 import { groupBy, omitUndefined, sumBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError, onCode, onKdrError } from '../../errors.ts'
@@ -144,7 +142,7 @@ export const cleanUpKilledBackups = async (
 
 /** What kdr has found while it read the records. */
 export interface RecordReadFindings {
-  /** The reasons why the backup is incomplete. Missing ranges of offsets (gaps) are not listed here. */
+  /** The reasons why the backup is incomplete. Gaps are not listed here. */
   readonly incomplete: readonly string[]
   readonly inconsistent: readonly InconsistentApplication[]
 }

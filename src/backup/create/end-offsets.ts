@@ -2,8 +2,7 @@
 // cannot delay the backup. Also finds the open transactions that hold this offset back. Where transactions are under
 // way, find-cut.ts moves these ends.
 //
-// The cut is the set of offsets at which a backup ends, chosen so that no transaction is split. The parent of an
-// incremental backup is the backup that it continues.
+// The parent of an incremental backup is the backup that it continues.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'

@@ -5,10 +5,9 @@
 // or if Kafka may have deleted tombstones since. An unknown fact counts as such a reason. The topic then restarts: the
 // backup reads it from its beginning, inside the same chain, and the other topics continue.
 //
-// A chain is a full backup with the incremental backups that continue it. The parent of an incremental backup is the
-// backup that it continues. A gap is a range of offsets that a backup should have but lacks. A read plan says which
-// offsets of one partition the backup reads. A postponed gap only says that a partition did not answer, and that the
-// next backup can continue from the same offset.
+// The parent of an incremental backup is the backup that it continues. A read plan says which offsets of one partition
+// the backup reads. A postponed gap only says that a partition did not answer, and that the next backup can continue
+// from the same offset.
 import type { Known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'

@@ -4,9 +4,6 @@
 //
 // A restore that died may leave a topic with its load settings for good. Once applications write to such a topic,
 // incremental backups read it again.
-//
-// Filler records are empty records that a restore writes and deletes again, so that the real records get their original
-// offsets.
 import { inChunks } from '../../collections.ts'
 import { hasLoadMarker } from '../../model/contents.ts'
 import { LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'

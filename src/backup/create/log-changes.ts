@@ -1,5 +1,5 @@
 // After a backup has read its records, checks whether a log was truncated or a topic was recreated meanwhile, and
-// records the affected offsets as gaps. A gap is a range of offsets that a backup should have but lacks.
+// records the affected offsets as gaps.
 import { inChunks } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'
@@ -125,7 +125,7 @@ const relabelDeletedGaps = (one: PartitionBackup): PartitionBackup => ({
 /** The most topics in one metadata request. Several brokers each answer with all partitions of these topics. */
 const TOPICS_PER_REQUEST = 1000
 
-/** Describes the records to read, for a whole backup or for one process's share of it (a shard). */
+/** Describes the records to read, for a whole backup or for one shard. */
 export interface RecordReadJob {
   readonly topics: readonly string[]
   readonly plans: readonly PartitionReadPlan[]
@@ -134,7 +134,7 @@ export interface RecordReadJob {
   readonly incomplete: string[]
   /**
    * Called if Kafka has deleted or compacted records before kdr could read them, and an application needs them to be
-   * consistent at the backup's end offsets (the "cut"). It may throw, to stop the backup.
+   * consistent at the backup's cut. It may throw, to stop the backup.
    */
   readonly onCutLost: (application: InconsistentApplication) => void
 }

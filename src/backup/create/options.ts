@@ -1,5 +1,4 @@
-// The types for creating a backup: its options, its ports, its progress and its result. The ports are the interfaces to
-// Kafka, the backup store and the clock. A chain is a full backup with the incremental backups that continue it.
+// The types for creating a backup: its options, its ports, its progress and its result.
 
 import type { Message } from '../../model/advice.ts'
 import type { DeploymentSummary, SavedDeployment } from '../../model/rebuild.ts'

@@ -3,9 +3,6 @@
 //
 // The position follows the offset range in the batch headers, not the records, because compacted and aborted batches
 // may have no records.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches. A gap is a range of offsets
-// that a backup should have but lacks.
 import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'

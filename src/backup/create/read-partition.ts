@@ -5,9 +5,6 @@
 // 3. Read the tail: records of the backup that lie behind a transaction which it leaves out (see find-cut.ts).
 //
 // A range that kdr cannot read after some retries becomes a gap with a reason, and the read continues behind it.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches. The cut is the set of offsets
-// at which a backup ends, chosen so that no transaction is split.
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
 import { selectCommittedBatches } from '../../model/batches/read-committed.ts'

@@ -1,8 +1,7 @@
 // Reads the records of all planned partitions into an archive, a few partitions in parallel. A gap in one partition
 // does not stop the others. If kdr cannot write the archive, all stop.
 //
-// A gap is a range of offsets that a backup should have but lacks. A read plan says which offsets of one partition the
-// backup reads.
+// A read plan says which offsets of one partition the backup reads.
 import { limitHeapGrowth } from '../../model/memory.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'

@@ -2,9 +2,8 @@
 // watermark of each round of requests, and the transactions and offset commits that were written meanwhile. A part is
 // what one transaction wrote to this log. No records are kept.
 //
-// The cut is the set of offsets at which a backup ends, chosen so that no transaction is split. kdr watches the logs in
-// numbered rounds of requests: the start round reads the last stable offsets, and the plan round after it reads the
-// high watermarks.
+// kdr watches the logs in numbered rounds of requests: the start round reads the last stable offsets, and the plan
+// round after it reads the high watermarks.
 import { errorMessage, isAuthorizationError, KdrError, onKdrError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, type BatchView } from '../../model/batches/batch.ts'
 import { isAbortMarker } from '../../model/batches/read-committed.ts'

@@ -1,7 +1,6 @@
-// Collects the batches of one partition into segments, and writes them to the archive. A segment is an entry of the
-// archive with a few MiB of one partition's record batches. The batches are not copied out of the memory of their
-// fetch, and kdr writes one segment while it fills the next. The file also adds up the counts and timestamps for the
-// manifest, from the batch headers. The more segments a backup has, the larger kdr makes them.
+// Collects the batches of one partition into segments, and writes them to the archive. The batches are not copied out
+// of the memory of their fetch, and kdr writes one segment while it fills the next. The file also adds up the counts
+// and timestamps for the manifest, from the batch headers. The more segments a backup has, the larger kdr makes them.
 import { type BatchView, hasOffsetGaps } from '../../model/batches/batch.ts'
 import { getRecordTimeRange } from '../../model/batches/records.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'

@@ -2,8 +2,8 @@
 // numbered rounds. Each round asks for high watermarks or asks the transaction coordinators, and begins only when the
 // round before it has ended. Only logs that have grown are read.
 //
-// The cut is the set of offsets at which a backup ends, chosen so that no transaction is split. The first round, called
-// the start round, reads the last stable offsets. The plan round after it reads the high watermarks.
+// The first round, called the start round, reads the last stable offsets. The plan round after it reads the high
+// watermarks.
 import { inChunks, pushToGroup } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'

@@ -2,8 +2,7 @@
 // summarises the large manifest inside it. An archive counts as a backup only with this file, so an invalid one must
 // not pass. kdr checks the list of parts before it reads any of them.
 //
-// A large archive is split into several files, called parts. A chain is a full backup with the incremental backups that
-// continue it.
+// A large archive is split into several files, called parts.
 
 import * as v from 'valibot'
 import { omitUndefined, sumBy } from '../../collections.ts'

@@ -1,8 +1,6 @@
 // Chooses the compression of segments, compresses them, and decompresses them with a size limit. Batches that the
 // producer compressed stay as they are: compressing them again would take most of the time of a backup and save
 // nothing.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches.
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { sumBy } from '../../collections.ts'

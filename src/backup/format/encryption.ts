@@ -2,8 +2,7 @@
 // an archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive
 // and stores in it, and this identity decrypts the entries. Errors never contain secrets.
 //
-// An entry is one file inside the tar archive of a backup. In the terms of the encryption tool age, a recipient is a
-// public key, and an identity is a private key.
+// In the terms of the encryption tool age, a recipient is a public key, and an identity is a private key.
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'

@@ -1,6 +1,4 @@
 // Errors about damaged archives. Every message names the archive, the entry and the fault in the same form.
-//
-// An entry is one file inside the tar archive of a backup.
 
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'

@@ -1,8 +1,8 @@
 // The layout of a backup's tar archive: the names of its parts and entries, and the tar header of each entry. The
 // reader accepts only the names that the writer uses.
 //
-// A large archive is split into several files, called parts. An entry is one file inside the tar archive of a backup. A
-// segment is an entry of the archive with a few MiB of one partition's record batches.
+// An entry is one file inside the tar archive of a backup. A segment is an entry of the archive with a few MiB of one
+// partition's record batches.
 import { parseInstant } from '../../units.ts'
 import type { BackupMetadata } from './manifest.ts'
 
@@ -49,8 +49,8 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
 }
 
 /**
- * The entry with the time at which kdr chose the backup's end offsets so that no transaction is split (the cut).
- * Archives of an older kdr, which did not do that, lack this entry.
+ * The entry with the time at which kdr chose the backup's cut. Archives of an older kdr, which did not do that, lack
+ * this entry.
  */
 export const CUT_ENTRY_PATH = 'metadata/cut.json'
 

@@ -1,8 +1,5 @@
 // Builds two indexes of a manifest, with little memory. One finds a partition by topic and number. The other connects
 // each segment of a partition with the tar entry that holds it, and reports those that do not match.
-//
-// The manifest is the table of contents of a backup's archive. A segment is an entry of the archive with a few MiB of
-// one partition's record batches.
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { createProblemList } from './errors.ts'
 import { type ParsedSegmentPath, parseSegmentPath } from './layout.ts'

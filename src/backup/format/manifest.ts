@@ -3,8 +3,7 @@
 // strings, because they can exceed 2^53.
 //
 // A backup is a .tar.gz archive in one or more part files. It has the metadata, the records in segments, and at its end
-// this manifest (`ArchiveManifest`). A small summary lies beside it (`BackupManifest`). A chain is a full backup and
-// the incremental ones that continue it.
+// this manifest (`ArchiveManifest`). A small summary lies beside it (`BackupManifest`).
 import { type AclBinding, type ClientQuota, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { PartitionMap } from '../../model/partitions.ts'

@@ -1,6 +1,6 @@
-// Turns the reasons in a backup's manifest into codes, for example the reason for a gap (a range of offsets that the
-// backup lacks). A manifest stores these reasons only as sentences. Released versions of kdr read the sentences, so
-// they must not change. All other code decides by the codes.
+// Turns the reasons in a backup's manifest into codes, for example the reason for a gap. A manifest stores these
+// reasons only as sentences. Released versions of kdr read the sentences, so they must not change. All other code
+// decides by the codes.
 
 /** The words with which the reason of each kind of gap begins. */
 export const GAP_REASONS = {

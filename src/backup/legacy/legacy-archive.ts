@@ -2,8 +2,6 @@
 // for both. The script saved the records as the text of the console consumer. That text becomes segments of record
 // batches. The text has no index, so to find a segment kdr reads the topic from its beginning, and caches the next
 // segments up to a limit.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches.
 import { pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'

@@ -7,10 +7,6 @@
 // 3. Write its manifest file. Only from then on does it count.
 //
 // Nothing here deletes a member: see `listReplacedArchives`.
-//
-// A chain is a full backup with the incremental backups that continue it. The manifest inside an archive lists its
-// partitions and entries; the manifest file beside it is a short summary. The store is the folder or bucket that has
-// the backups.
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'

@@ -1,8 +1,5 @@
 // Writes the partitions of a merged archive. Each gets the segments that a restore would read from the members, the
 // archives that are being merged. Small segments are joined into larger ones.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches. A gap is a range of offsets
-// that a backup should have but lacks.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { formatPartition } from '../../model/partitions.ts'

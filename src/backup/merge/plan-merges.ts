@@ -8,8 +8,8 @@
 // A byte is written again at most once for each tier, so the store grows linearly even if nothing is deleted. All
 // functions are pure.
 //
-// A chain is a full backup with the incremental backups that continue it. The members are the archives that one merge
-// joins, and a run is a list of consecutive archives that could become its members.
+// The members are the archives that one merge joins, and a run is a list of consecutive archives that could become its
+// members.
 import { groupBy, sumBy } from '../../collections.ts'
 import { days, GIB, hours, type Instant, MIB, type Millis, minutes, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'

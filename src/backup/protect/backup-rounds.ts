@@ -5,9 +5,6 @@
 // - while the cluster has lost its data (lost-cluster.ts).
 // - during the first minute in which a backup would be incomplete, because a broker may be restarting.
 // - for a growing time, if it would be one more full backup in a row.
-//
-// A chain is a full backup with the incremental backups that continue it. The store is the folder or bucket that has
-// the backups. A manifest is the table of contents of one backup.
 
 import { joinTruncated } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'

@@ -1,9 +1,6 @@
 // Wraps a backup store in a cache, which saves kdr protect most of its requests. Its tasks share one listing. A small
 // archive is fetched only once for the next backup, its verification and its merge. Taking the lock of the store drops
 // the cached listings, so that no deletion relies on an old one.
-//
-// `kdr protect` is the long-running process that makes a backup every few seconds. The store is the folder or bucket
-// that has the backups.
 import { hasCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'

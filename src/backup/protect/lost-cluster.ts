@@ -1,9 +1,6 @@
 // Detects that a cluster has lost the data of its last backup, and that a restore has brought it back. In between, kdr
 // protect pauses, because a backup of the empty or half restored cluster would become `latest`. The functions compare
 // topic ids and sums of end offsets, and are pure.
-//
-// `kdr protect` is the long-running process that makes a backup every few seconds. A chain is a full backup with the
-// incremental backups that continue it.
 import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'

@@ -1,7 +1,6 @@
-// The task of kdr protect for a pair, which is a primary cluster and a standby with MirrorMaker between them. In each
-// round, it finds the cluster that the clients use, measures the mirror's lag, and saves the positions of that
-// cluster's consumer groups on the other one as bookmarks (see bookmarks.ts). The task needs neither a backup store nor
-// a lock, because two processes can save bookmarks side by side.
+// The task of kdr protect for a pair. In each round, it finds the cluster that the clients use, measures the mirror's
+// lag, and saves the positions of that cluster's consumer groups on the other one as bookmarks (see bookmarks.ts). The
+// task needs neither a backup store nor a lock, because two processes can save bookmarks side by side.
 import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice } from '../../model/advice.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'

@@ -1,7 +1,6 @@
-// The main loop of kdr protect, the long-running process that makes a backup every few seconds. It waits for its lease,
-// an expiring lock that lets only one such process work on a backup store. Then it runs its tasks side by side until it
-// is stopped or loses the lease. No error of the cluster or the store ends the loop: the task is reported as failing,
-// and tried again.
+// The main loop of kdr protect. It waits for its lease, which lets only one such process work on a backup store. Then
+// it runs its tasks side by side until it is stopped or loses the lease. No error of the cluster or the store ends the
+// loop: the task is reported as failing, and tried again.
 import { setMaxListeners } from 'node:events'
 import { errorMessage, errorText, hasCode } from '../../errors.ts'
 import type { StoreLease } from '../../ports/backup-store.ts'

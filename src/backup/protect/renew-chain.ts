@@ -1,9 +1,6 @@
 // Starts a new chain of backups when the present one has grown too large or too old. kdr protect makes a full backup,
 // while the incremental backups of the old chain go on. The next one then continues the new full backup. Only in this
 // way do erased values and expired records ever leave the store.
-//
-// A chain is a full backup with the incremental backups that continue it. `kdr protect` is the long-running process
-// that makes a backup every few seconds.
 import { sumBy } from '../../collections.ts'
 import { days, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'

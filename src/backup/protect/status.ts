@@ -1,6 +1,5 @@
-// The settings and the live status of kdr protect, the long-running process that makes a backup every few seconds. This
-// file also judges whether the cluster is protected. It is protected if its restorable moment is recent, which is the
-// latest time to which a restore can bring back the whole cluster.
+// The settings and the live status of kdr protect. This file also judges whether the cluster is protected. It is
+// protected if its restorable moment is recent.
 
 import { advise, type Message, spellCommands } from '../../model/advice.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
@@ -19,7 +18,7 @@ export interface ProtectSchedule {
   readonly every: Millis
   /** The age of the restorable moment above which kdr protect is unhealthy. */
   readonly maxAge: Millis
-  /** The time between two saved surveys, which are snapshots of the cluster's topics and offsets. */
+  /** The time between two saved surveys. */
   readonly survey: Millis
   /** The time after which kdr verifies an archive again. */
   readonly verify: Millis
@@ -94,8 +93,8 @@ export interface PairProtection {
   /** The time of the newest heartbeat that MirrorMaker has copied to the standby, or null if that is not known. */
   heartbeat: Instant | null
   /**
-   * The last time that kdr saved the consumer groups' positions for a failover (bookmarks), or null if this process has
-   * saved none. `unanchored` counts the positions for which it has not yet read the records that identify them.
+   * The last time that kdr saved bookmarks, or null if this process has saved none. `unanchored` counts the positions
+   * for which it has not yet read the records that identify them.
    */
   saved: { readonly at: Instant; readonly positions: number; readonly unanchored: number } | null
 }

@@ -1,9 +1,7 @@
 // The view that kdr protect has of its store: which backups a restore can bring back completely. The store is listed
 // before each backup, and the manifest of an archive is opened only once.
 //
-// `kdr protect` is the long-running process that makes a backup every few seconds. A chain is a full backup with the
-// incremental backups that continue it. The restorable moment is the latest time to which a restore can bring back the
-// whole cluster.
+// The restorable moment is the latest time to which a restore can bring back the whole cluster.
 import { onCode } from '../../errors.ts'
 import { createSerialQueue } from '../../ports/async.ts'
 import { parseInstant } from '../../units.ts'

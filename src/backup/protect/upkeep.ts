@@ -1,9 +1,6 @@
 // Keeps the backup store of kdr protect small. It merges small archives into larger ones. If the operator has allowed
 // deletions, it also deletes the archives that a merge has replaced, old chains and old saved surveys. kdr deletes
 // archives only while it holds the lock of the store, and makes its list again once it has that lock.
-//
-// A chain is a full backup with the incremental backups that continue it. A saved survey is a snapshot of a cluster's
-// topics and offsets, without records.
 import { sumBy } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'

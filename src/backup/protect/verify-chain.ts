@@ -1,5 +1,5 @@
 // Keeps the newest chain of backups verified: kdr protect reads each new archive once, and every archive again after a
-// while. A chain is a full backup with the incremental backups that continue it.
+// while.
 //
 // The result is recorded in the backup store, so that it outlasts a restart. It is dated with the oldest of the
 // readings, so that it never claims a more recent check than each archive has had.

@@ -1,7 +1,6 @@
 // Takes the inventory of a backup store for a prune, the deletion of old backups. The inventory has the archives
 // without a manifest file, and the coverage of every backup: its topics and their missing offsets. `groupIntoChains`
-// then finds the chains, and the points in time to which each can restore each topic. A chain is a full backup with the
-// incremental backups that continue it.
+// then finds the chains, and the points in time to which each can restore each topic.
 //
 // A backup that a restore would refuse does not count as a copy. A topic that was deleted and recreated counts as
 // another topic, even with the same name, because the new one is not a copy of the old one.

@@ -2,7 +2,7 @@
 // the last copy of something, or kdr cannot tell what it has, so kdr never deletes it by itself. But erased values stay
 // in it, so the operator must know of it, and can delete it with --forget-chain. All functions are pure.
 //
-// A chain is a full backup with the incremental backups that continue it. Deleting old chains is called a prune.
+// Deleting old chains is called a prune.
 import { groupBy, sumBy } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'

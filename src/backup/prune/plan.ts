@@ -1,5 +1,4 @@
-// Plans which backups kdr may delete from a backup store (a prune). A chain is a full backup with the incremental
-// backups that continue it. It is always kept or deleted as a whole.
+// Plans which backups kdr may delete from a backup store (a prune). A chain is always kept or deleted as a whole.
 //
 // 1. Group the backups into chains, and the chains by cluster.
 // 2. Apply the retention rules to each cluster (retention-rules.ts). They count copies of each topic.

@@ -2,8 +2,7 @@
 // manifest file before its archive. So every backup that `kdr backup list` still shows can be restored, even after an
 // interruption. Every deletion is written to a journal before it happens.
 //
-// A chain is a full backup with the incremental backups that continue it. An archive counts as a backup only while its
-// manifest file exists.
+// An archive counts as a backup only while its manifest file exists.
 import { errorMessage, hasCode, onCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'

@@ -1,6 +1,5 @@
 // The retention rules, which decide the chains of one cluster that stay when kdr deletes old backups (a prune). A chain
-// is a full backup with the incremental backups that continue it. It counts as a copy of each topic that it can
-// restore. A chain stays if any of these rules keeps it:
+// counts as a copy of each topic that it can restore. A chain stays if any of these rules keeps it:
 //
 // - It is the newest copy of a topic, or the newest complete one.
 // - It has offsets of a partition that the newer copies lack. A copy with gaps does not replace such a chain.

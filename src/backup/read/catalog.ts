@@ -1,9 +1,5 @@
 // Lists the backups of a store, and finds one by its name or that of one of its files. Only archives with a manifest
 // file count. Fast for thousands of backups: kdr lists the store once and reads the manifest files in parallel.
-//
-// The store is the folder or bucket that has the backups. A chain is a full backup with the incremental backups that
-// continue it. The manifest inside an archive lists its partitions and entries; the manifest file beside it is a short
-// summary. A merged archive joins several consecutive backups of a chain, its members, and replaces them.
 import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'

@@ -1,5 +1,4 @@
-// Orders backups without trusting clocks, by the numbers in the ids of their chains. A chain is a full backup with the
-// incremental backups that continue it. All functions are pure.
+// Orders backups without trusting clocks, by the numbers in the ids of their chains. All functions are pure.
 //
 // The chains of a whole cluster are numbered from 1: their generation. A new chain records its generation, and the
 // backup that was the last when it began. It does so in its id, because an older kdr refuses new fields.

@@ -1,8 +1,6 @@
 // Opens a chain, which is a full backup with the incremental backups that continue it. It checks that every backup
 // exists, continues exactly the archive that its manifest names (its parent), and begins where that one ends. Otherwise
 // a restore that lacks records would look like a success.
-//
-// A merged archive joins several consecutive backups of a chain, its members, and replaces them.
 import { omitUndefined, sumBy } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'

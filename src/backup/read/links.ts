@@ -1,5 +1,5 @@
-// Connects the backups in a listing of the backup store into chains, and finds the broken and the incomplete ones. A
-// chain is a full backup with the incremental backups that continue it. All functions are pure.
+// Connects the backups in a listing of the backup store into chains, and finds the broken and the incomplete ones. All
+// functions are pure.
 //
 // Each incremental backup names the backup that it continues, its parent. That name is always of an original, a backup
 // that kdr made from the cluster. A merged archive, which joins several backups, can stand in for the last original in

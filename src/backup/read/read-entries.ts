@@ -2,8 +2,7 @@
 // the lengths, the CRC-32 and the SHA-256 match the manifest. Throws ArchiveDamageError without a location; the caller
 // adds it.
 //
-// An entry is one file inside the tar archive of a backup. Each one is stored as a gzip member of its own, and the
-// archive's manifest gives its position, size and SHA-256.
+// Each entry is stored as a gzip member of its own, and the archive's manifest gives its position, size and SHA-256.
 import { AlignedBufferPool, freeBuffer, type Slab, SlabPool } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'

@@ -1,8 +1,5 @@
 // Checks that the configured keys decrypt some archives, before a restore or a backup relies on them. Checksums cannot
 // show this, because they need no key. Each archive is tried, because the keys may have changed within a chain.
-//
-// A chain is a full backup with the incremental backups that continue it. A large archive is split into several files,
-// called parts.
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { type ArchiveEncrypter, type ArchiveKeyring, formatRecipients } from '../format/encryption.ts'

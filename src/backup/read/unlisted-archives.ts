@@ -3,10 +3,8 @@
 // with its final manifest. So kdr never deletes a foreign file or an archive that can still be restored, and it can
 // write a lost manifest file again.
 //
-// The manifest inside an archive lists its partitions and entries; the manifest file beside it is a short summary. kdr
-// writes a provisional manifest at the start of an archive, and the final one at its end. Each tar entry is a gzip
-// member of its own, either deflated or stored without compression. A large archive is split into several files, called
-// parts.
+// kdr writes a provisional manifest at the start of an archive, and the final one at its end. Each tar entry is a gzip
+// member of its own, either deflated or stored without compression.
 import { constants, gunzipSync } from 'node:zlib'
 import { groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'

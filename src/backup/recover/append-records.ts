@@ -1,8 +1,6 @@
 // Appends the records of a topic's later incarnations to those of the original, and finds where each consumer group
 // continues. An incarnation is a topic of the same name with another id, as when clients recreate a deleted topic and
 // write to it. Appended records get new offsets, so each group's position is worked out record by record.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches.
 
 import { groupBy, pushToGroup } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'

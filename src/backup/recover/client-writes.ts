@@ -1,8 +1,6 @@
 // Keeps the records that clients wrote to a rebuilt cluster before their topics were restored. The restore saves such a
 // topic as a separate backup, called a copy, before it recreates the topic. This file finds those copies, and combines
 // each with the restored backup in memory: the old records first, then the saved ones.
-//
-// A chain is a full backup with the incremental backups that continue it.
 import { crc32 } from 'node:zlib'
 import { groupBy, sumBy } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'

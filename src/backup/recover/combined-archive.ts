@@ -43,10 +43,7 @@ export interface CombineRequest {
    * copy.
    */
   readonly live: TopicBackup | null
-  /**
-   * The groups' offsets in the original topic, from a saved survey (a snapshot of the offsets) that is newer than the
-   * topic's backup.
-   */
+  /** The groups' offsets in the original topic, from a saved survey that is newer than the topic's backup. */
   readonly laterOffsets: readonly SavedGroup[]
 }
 

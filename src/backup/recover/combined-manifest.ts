@@ -1,8 +1,8 @@
 // Builds the manifest and the metadata of a full backup that exists only in memory. A recovery combines a topic from
 // several backups (see combined-archive.ts), and the restore reads the result like any stored archive.
 //
-// A segment is an entry of the archive with a few MiB of one partition's record batches. The original topic is the one
-// to bring back. Records that clients wrote to a recreated topic of the same name are appended to it.
+// The original topic is the one to bring back. Records that clients wrote to a recreated topic of the same name are
+// appended to it.
 import { createHash } from 'node:crypto'
 import { omitUndefined, sumBy, unique } from '../../collections.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'

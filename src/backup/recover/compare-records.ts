@@ -1,9 +1,6 @@
 // Compares the records of two incarnations of a topic, which have the same name but different ids, by their content.
 // This shows whether the later one was restored from the earlier one, and which of its records an interrupted restore
 // has loaded.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches. Filler records are empty
-// records that a restore writes and deletes again, so that the real records get their original offsets.
 import { crc32 } from 'node:zlib'
 import { groupBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'

@@ -1,7 +1,5 @@
 // Finds the backups of a topic that was deleted, recreated or written to by mistake. Topics of the same name with
 // different ids are incarnations. Each one lasts for a period, so kdr bisects the backups and opens only a few of them.
-//
-// A chain is a full backup with the incremental backups that continue it.
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listClusterHistory } from '../choose/history.ts'

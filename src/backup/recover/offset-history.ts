@@ -1,8 +1,6 @@
 // Chooses the offsets that a consumer group goes back to after a wrong reset. It searches the snapshots of the group:
 // the backups and saved surveys that have its offsets. A store may have thousands, so kdr reads the newest ones, then
 // fewer and fewer of the older ones, and bisects.
-//
-// A saved survey is a snapshot of a cluster's topics and offsets, without records.
 import { compact } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'

@@ -1,6 +1,6 @@
 // Searches the earlier states of a cluster, which are its backups or its saved surveys, for the last one before a
-// reset. In a reset, the cluster gets a new id, or all its topics do. Schedules keep saving states afterwards, so the
-// newest state proves nothing. The search reads only a few states, and needs no decryption key.
+// reset. Schedules keep saving states afterwards, so the newest state proves nothing. The search reads only a few
+// states, and needs no decryption key.
 import { hasCode } from '../../errors.ts'
 import { isInfrastructureTopic } from '../../model/contents.ts'
 import { isProbeTopic } from '../../model/partitions.ts'

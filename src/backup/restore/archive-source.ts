@@ -1,9 +1,6 @@
 // Opens the backups in a backup store for a restore. Opening reads only their manifests, which are their tables of
 // contents. This file also provides the precheck, which reads the records before the restore changes anything, so that
 // it does not find damage halfway. One process checks nothing twice.
-//
-// A chain is a full backup with the incremental backups that continue it. A segment is an entry of the archive with a
-// few MiB of one partition's record batches.
 import { sumBy } from '../../collections.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'

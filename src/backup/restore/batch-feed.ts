@@ -4,8 +4,7 @@
 // Most batches go unchanged. kdr decodes and re-encodes batches that a broker would not accept (missing offsets,
 // LogAppendTime), batches of which it needs only a part, and very small ones, which would need too many requests.
 //
-// A segment is an entry of the archive with a few MiB of one partition's record batches. The target is the cluster that
-// the restore writes to.
+// The target is the cluster that the restore writes to.
 import { sumBy } from '../../collections.ts'
 import { type BatchView, hasOffsetGaps, walkBatches } from '../../model/batches/batch.ts'
 import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from '../../model/batches/compression.ts'

@@ -1,9 +1,6 @@
 // Finds out how far an earlier, interrupted restore of a partition has come. kdr keeps no checkpoint file for that. It
 // compares the last record in the target cluster with the record that the backup has for that position. If they differ,
 // another program has written to the partition.
-//
-// Filler records are empty records that a restore writes and deletes again, so that the real records get their original
-// offsets.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'

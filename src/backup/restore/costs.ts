@@ -1,9 +1,6 @@
 // Works out the disk space and the time that a restore needs. Both depend on what it writes: the records, and filler
-// records. Filler records are empty records that a restore writes and deletes again, so that the real records get their
-// original offsets. The plan of a restore works this out for the cluster that it writes to, and `kdr readiness` for an
-// empty cluster.
-//
-// A chain is a full backup with the incremental backups that continue it.
+// records. The plan of a restore works this out for the cluster that it writes to, and `kdr readiness` for an empty
+// cluster.
 import { compact, groupBy, sumBy } from '../../collections.ts'
 import { formatBytes, MIB, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'

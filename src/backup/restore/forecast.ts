@@ -1,7 +1,6 @@
 // Forecasts how long a restore takes to load its records, at the rates that earlier restores have measured. The time
-// depends on the bytes and on the number of filler records. Filler records are empty records that a restore writes and
-// deletes again, so that the real records get their original offsets. This file also builds the texts for the forecast
-// and for the flags that would shorten the restore. All functions are pure.
+// depends on the bytes and on the number of filler records. This file also builds the texts for the forecast and for
+// the flags that would shorten the restore. All functions are pure.
 import { compact } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'

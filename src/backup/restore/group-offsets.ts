@@ -2,8 +2,7 @@
 // that it would have read next. With preserved offsets, kdr computes it from the old offset. Otherwise it counts the
 // restored records before it. "Kept" records are those up to --to-time.
 //
-// The source is the cluster that was backed up, and the target is the one that the restore writes to. A chain is a full
-// backup with the incremental backups that continue it.
+// The source is the cluster that was backed up, and the target is the one that the restore writes to.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import type { Instant } from '../../units.ts'

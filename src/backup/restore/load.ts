@@ -8,8 +8,8 @@
 // Beside the loop, a watcher reports stalled brokers, and aborts the requests of a worker that has lost its write
 // lease.
 //
-// Several kdr processes (workers) can share one load, each with a share of the partitions (a shard). A worker may write
-// only while it has a valid write lease: see shard-lease.ts.
+// Several workers can share one load, each with a shard. A worker may write only while it has a valid write lease: see
+// shard-lease.ts.
 
 import { groupBy } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'

@@ -1,9 +1,8 @@
 // The types of a restore: its options, the source of its backups, and its report. The options are written to the run's
-// journal, the file from which an interrupted restore is resumed. So they must contain no secrets, and everything that
-// a resume needs.
+// journal, from which an interrupted restore is resumed. So they must contain no secrets, and everything that a resume
+// needs.
 //
-// A chain is a full backup with the incremental backups that continue it. The source is the cluster that was backed up,
-// and the target is the one that the restore writes to.
+// The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { formatInstant, type Instant } from '../../units.ts'

@@ -1,7 +1,6 @@
 // Pins topics to an earlier backup, for a restore with --to-time (see point-in-time.ts). The restore then sees the
-// chain as if these topics had not changed since that backup. A chain is a full backup with the incremental backups
-// that continue it. The result has the same archives, with changed copies of their manifests and metadata in memory.
-// Nothing in the backup store changes.
+// chain as if these topics had not changed since that backup. The result has the same archives, with changed copies of
+// their manifests and metadata in memory. Nothing in the backup store changes.
 import { groupBy, omitUndefined, unique } from '../../collections.ts'
 import type { BackupMetadata, PartitionBackup } from '../format/manifest.ts'
 import { createLazyArray } from '../format/packed-rows.ts'

@@ -6,8 +6,7 @@
 //   topics are rewound: they and the groups come from the last backup before that time.
 // - A topic that was deleted or recreated after that time comes from its last backup.
 //
-// A chain is a full backup with the incremental backups that continue it. A backup's cut is the set of offsets at which
-// it ends, chosen so that no transaction is split. A hole is an offset without a record.
+// A hole is an offset without a record.
 import * as v from 'valibot'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'

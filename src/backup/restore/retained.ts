@@ -1,9 +1,6 @@
 // Handles the records in a chain that retention or DeleteRecords has since removed from Kafka. A restore brings them
 // back, because a wrong retention is a disaster too. This file counts them, and hides them from a restore with
 // --retained-only.
-//
-// A chain is a full backup with the incremental backups that continue it. A segment is an entry of the archive with a
-// few MiB of one partition's record batches.
 import { joinTruncated, sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'

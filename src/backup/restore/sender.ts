@@ -2,8 +2,7 @@
 // A sender knows the unacknowledged batches and the offset of the next record, and retries batches after an error.
 // A retried batch keeps its producer id and its sequence number, so that the broker does not store it twice.
 //
-// A load is the part of a restore that writes the records. Each sender takes its batches from a feed, which reads them
-// from the backup (see batch-feed.ts).
+// Each sender takes its batches from a feed, which reads them from the backup (see batch-feed.ts).
 
 import { compact, joinTruncatedBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'

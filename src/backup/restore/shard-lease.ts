@@ -1,6 +1,5 @@
-// The write lease of a sharded restore, in which several kdr processes (workers) each load a share of the partitions (a
-// shard). The lease ensures that two workers never write one partition at the same time. The workers coordinate through
-// small marker files in the backup store (shard-markers.ts). A load is one attempt to write the records. The header of
+// The write lease of a sharded restore. The lease ensures that two workers never write one partition at the same time.
+// The workers coordinate through small marker files in the backup store (shard-markers.ts). The header of
 // src/steps/shards/coordinator.ts describes the whole protocol.
 //
 // A worker renews its lease by reading the marker files every few seconds, and stops writing when the lease has

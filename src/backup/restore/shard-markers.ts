@@ -1,6 +1,5 @@
-// The marker files of a sharded restore, in which several kdr processes (workers) each load a share of the partitions
-// (a shard). The workers coordinate through these small files beside the backups. Each is written once and never
-// changed, and nothing depends on its removal, so a store that keeps every object works too.
+// The marker files of a sharded restore. The workers coordinate through these small files beside the backups. Each is
+// written once and never changed, and nothing depends on its removal, so a store that keeps every object works too.
 //
 // A load is one attempt to write the records. The coordinator is the kdr that plans it and asks the operator. The
 // header of src/steps/shards/coordinator.ts describes the protocol.

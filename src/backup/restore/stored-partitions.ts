@@ -1,8 +1,7 @@
 // Combines the archives of a chain into one view of each partition: its segments, its records and its missing offsets.
 // A restore plans and loads from this view.
 //
-// A chain is a full backup with the incremental backups that continue it. A segment is an entry of the archive with a
-// few MiB of one partition's record batches. The source is the cluster that was backed up.
+// The source is the cluster that was backed up.
 import type { TopicPartition } from '../../ports/kafka.ts'
 import {
   type ArchiveSegment,

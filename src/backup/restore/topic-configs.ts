@@ -2,9 +2,6 @@
 // compact or refuse old records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this
 // cluster cannot accept, and records that exceed the retention of their topic, which Kafka would delete minutes after
 // the restore.
-//
-// The load is the part of a restore that writes the records. A segment is an entry of the archive with a few MiB of one
-// partition's record batches.
 import { compact, pick, sumBy } from '../../collections.ts'
 import { LOAD_MARKER } from '../../model/contents.ts'
 import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'

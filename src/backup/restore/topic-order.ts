@@ -1,6 +1,6 @@
 // Decides the order in which a restore loads topics, and which of them it must open together. A topic is opened when it
-// is restored and clients may use it again. A stage is a set of topics that is restored and opened before the next set.
-// A restore normally has one stage, and `--first` adds up to two before it. All functions are pure.
+// is restored and clients may use it again. A restore normally has one stage, and `--first` adds up to two before it.
+// All functions are pure.
 
 import { groupBy, pushToGroup, unique } from '../../collections.ts'
 import { isStreamsTopic } from './point-in-time.ts'

@@ -3,8 +3,6 @@
 // The header stays readable, so a machine without the key can still compare its own journal.
 //
 // A turn is the part of a journal that one process wrote: it begins with `run.started` or `run.resumed`.
-//
-// A run is one execution of a recovery or restore, and its journal is the file that records its events.
 import { gunzipSync, gzipSync } from 'node:zlib'
 import * as v from 'valibot'
 import { hashJournalLine, type JournalLine } from '../../engine/journal.ts'

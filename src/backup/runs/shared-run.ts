@@ -1,8 +1,7 @@
 // Represents one run in the backup store while its process works. It claims and renews the run's locks, sends its
 // journal, and notices when another kdr has taken over. This runs in the worker process: see sharing.ts.
 //
-// A run is one execution of a recovery or restore, and its journal is the file that records its events. A turn is the
-// part of a run that one process performs; a resume begins a new turn.
+// A turn is the part of a run that one process performs; a resume begins a new turn.
 import { createSerialQueue, raceAbort } from '../../ports/async.ts'
 import type { TeamLock } from '../../ports/run-store.ts'
 import { compareWithCopy, type JournalCopyHeader, type RunTurn } from './journal-copy.ts'

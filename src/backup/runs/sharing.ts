@@ -1,6 +1,5 @@
 // Shares a run with the team while it goes on: its lock and its journal go to the backup store, through a worker
-// process. A run is one execution of a recovery or restore, and its journal is the file that records its events. This
-// file decides how long the run may wait for the store, because a slow store must not delay a recovery.
+// process. This file decides how long the run may wait for the store, because a slow store must not delay a recovery.
 //
 // A run waits for the store only as long as the store answers promptly. The exception is the first answer about the
 // lock, without which kdr could never refuse a second run on the same cluster. The run waits up to a second for that
@@ -246,10 +245,7 @@ export const createRunSharing = (setup: RunSharingSetup): RunSharing => {
   }
 }
 
-/**
- * Wraps the function that reads the cluster's state (a survey), so that the run locks each cluster id as soon as it
- * sees it.
- */
+/** Wraps the function that takes a survey, so that the run locks each cluster id as soon as it sees it. */
 export const observeAndLock =
   (observe: SurveyTaker, sharing: RunSharing): SurveyTaker =>
   async (...asked) => {

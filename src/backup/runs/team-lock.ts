@@ -1,7 +1,7 @@
-// The lock of a cluster in the backup store, which keeps colleagues from running a recovery or restore (a run) on that
-// cluster at the same time. The lock never expires. Its holder keeps working when it cannot reach the store, so a
-// missing renewal does not prove that it has stopped. The lock changes hands by --take-over, or by proof that its
-// holder is gone (see `mayTakeTeamLock`).
+// The lock of a cluster in the backup store, which keeps colleagues from running a recovery or restore on that cluster
+// at the same time. The lock never expires. Its holder keeps working when it cannot reach the store, so a missing
+// renewal does not prove that it has stopped. The lock changes hands by --take-over, or by proof that its holder is
+// gone (see `mayTakeTeamLock`).
 
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'

@@ -1,7 +1,6 @@
-// The runs of a team in a backup store, as one machine sees them. A run is one execution of a recovery or restore, and
-// its journal is the file that records its events. This file fetches the journals of colleagues into a local cache, and
-// uploads the journals that this machine has not sent yet (the owed ones). A turn is the part of a run that one process
-// performed.
+// The runs of a team in a backup store, as one machine sees them. This file fetches the journals of colleagues into a
+// local cache, and uploads the journals that this machine has not sent yet (the owed ones). A turn is the part of a run
+// that one process performed.
 //
 // Every function here may wait for the store, so only a separate worker process calls them: see
 // src/cli/wiring/team-worker.ts.

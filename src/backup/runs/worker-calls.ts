@@ -1,6 +1,6 @@
-// The calls that kdr makes to its worker process. That process copies the lock and the journal (the record of events)
-// of a recovery to the backup store, so that colleagues can follow it. It is a separate process so that a slow store
-// cannot block the recovery. Each call to the store has a timeout. Arguments and results are JSON.
+// The calls that kdr makes to its worker process. That process copies the lock and the journal of a recovery to the
+// backup store, so that colleagues can follow it. It is a separate process so that a slow store cannot block the
+// recovery. Each call to the store has a timeout. Arguments and results are JSON.
 import { hasCode, KdrError } from '../../errors.ts'
 import { callWithin } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'

@@ -1,5 +1,5 @@
-// Distributes partitions among the kdr processes that share a backup or restore, so that each one's share (its shard)
-// has about the same number of bytes. All functions are pure.
+// Distributes partitions among the kdr processes that share a backup or restore, so that each shard has about the same
+// number of bytes. All functions are pure.
 import { sumBy } from '../../collections.ts'
 
 interface SizedItem {

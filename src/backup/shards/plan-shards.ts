@@ -1,7 +1,6 @@
-// Plans a sharded backup, in which several kdr processes (workers) write one archive. Each reads a share of the
-// partitions (a shard) into files of its own, which become parts of the archive. The workers run on separate machines
-// or as the pods of a Kubernetes Job, and coordinate only through files in the backup store (shard-files.ts). The whole
-// protocol has these steps:
+// Plans a sharded backup, in which several kdr processes (workers) write one archive. Each reads a shard into files of
+// its own, which become parts of the archive. The workers run on separate machines or as the pods of a Kubernetes Job,
+// and coordinate only through files in the backup store (shard-files.ts). The whole protocol has these steps:
 // 1. Plan (this file). Under the lock of the store, worker 1 inspects the cluster. It writes `NAME.shard-N.plan.json`
 //    for each shard: its partitions, their end offsets, and the numbers of its parts. `NAME.shards.json` comes last.
 // 2. Join. The other workers wait for that plan. The workers of a Job find it by the Job's binding (worker.ts).

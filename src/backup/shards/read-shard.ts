@@ -1,6 +1,5 @@
-// Reads one shard of a backup that several kdr processes make together. A shard is the share of the partitions that one
-// of several kdr processes works on. Its records go into files of its own, which become parts of the backup's archive.
-// This is step 3 of the protocol in plan-shards.ts.
+// Reads one shard of a backup that several kdr processes make together. Its records go into files of its own, which
+// become parts of the backup's archive. This is step 3 of the protocol in plan-shards.ts.
 import { usageError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import { JsonChecksum } from '../../model/formats/checksum.ts'

@@ -1,10 +1,6 @@
-// Seals a sharded backup, which turns the work of several kdr processes into one backup. A shard is the share of the
-// partitions that one of several kdr processes works on. Sealing reads what the shards have stored, compares it with
-// the overall plan, adds the metadata, and writes the manifest last. These are steps 4 and 5 of the protocol in
-// plan-shards.ts.
-//
-// A large archive is split into several files, called parts. The manifest inside an archive lists its partitions and
-// entries; the manifest file beside it is a short summary.
+// Seals a sharded backup, which turns the work of several kdr processes into one backup. Sealing reads what the shards
+// have stored, compares it with the overall plan, adds the metadata, and writes the manifest last. These are steps 4
+// and 5 of the protocol in plan-shards.ts.
 
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'

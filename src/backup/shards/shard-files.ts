@@ -1,6 +1,6 @@
-// The files that coordinate a sharded backup, in which several kdr processes each read a share of the partitions (a
-// shard). They are: a plan for each shard, a record of what each shard has written, the overall plan, and the binding
-// of a Kubernetes Job to its backup. This module names, validates, finds and discards them.
+// The files that coordinate a sharded backup. They are: a plan for each shard, a record of what each shard has written,
+// the overall plan, and the binding of a Kubernetes Job to its backup. This module names, validates, finds and discards
+// them.
 //
 // Plans and results lie beside the archive, and are deleted when the shards are joined into one backup (the seal). A
 // backup is in progress while its plan is in the store and its manifest file is not.

@@ -1,6 +1,6 @@
-// One worker (pod) of a Kubernetes Job that makes a backup. It finds the Job's backup, and reads its share of the
-// partitions (its shard). If it is the last to finish, it also joins all shards into one backup (the seal). A worker
-// may be killed at any time, and continues after a restart. plan-shards.ts describes the protocol.
+// One worker (pod) of a Kubernetes Job that makes a backup. It finds the Job's backup, and reads its shard. If it is
+// the last to finish, it also joins all shards into one backup (the seal). A worker may be killed at any time, and
+// continues after a restart. plan-shards.ts describes the protocol.
 import { KdrError } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { firstTimeOnly, poll } from '../../ports/retry.ts'

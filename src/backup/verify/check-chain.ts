@@ -1,4 +1,4 @@
-// Does the work of `kdr backup verify` on a chain. Several workers may each check a share of it, called a shard.
+// Does the work of `kdr backup verify` on a chain. Several workers may each check a shard of it.
 //
 // 1. Find the archives of the chain, and note those that are missing or unreadable.
 // 2. Check every byte of the files (verify-file.ts).
@@ -6,8 +6,7 @@
 // 4. Compare the lists of topics, or at record level decode every batch (verify-records.ts).
 // 5. Note what the backup itself says that it lacks.
 //
-// A chain is a full backup with the incremental backups that continue it. A worker is one of the kdr processes that
-// share a verification.
+// A worker is one of the kdr processes that share a verification.
 //
 // Every worker does step 2 for its shard, and at record level also decodes the batches of its shard. The other checks
 // cannot be split, so the first worker alone does them.

@@ -1,9 +1,7 @@
 // Checks that a manifest is consistent, before kdr uses it or stores it: every byte of every part belongs to one entry,
 // every segment belongs to one partition and is in order, and the metadata and the manifest file match.
 //
-// The manifest inside an archive lists its partitions and entries; the manifest file beside it is a short summary. An
-// archive consists of one or more files, called parts, in which each tar entry is a gzip member of its own. A segment
-// is an entry of the archive with a few MiB of one partition's record batches.
+// An archive consists of one or more files, called parts, in which each tar entry is a gzip member of its own.
 import { createHash } from 'node:crypto'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'

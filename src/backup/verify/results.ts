@@ -1,6 +1,5 @@
-// Builds the result of a backup's verification, and records it in the backup store. Several kdr processes (workers) may
-// each verify a share of the backup (a shard), so their findings have to be merged. A chain is a full backup with the
-// incremental backups that continue it.
+// Builds the result of a backup's verification, and records it in the backup store. Several workers may each verify a
+// shard of the backup, so their findings have to be merged.
 import { compact, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'

@@ -1,8 +1,7 @@
 // Finds the archives that a restore need not read before its first change: the store records them as recently verified,
 // and their files have not been written since. In any doubt, an archive counts as not verified.
 //
-// A chain is a full backup with the incremental backups that continue it. A reading is a complete verification of some
-// archives.
+// A reading is a complete verification of some archives.
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { days, type Instant, minutes, parseInstant } from '../../units.ts'

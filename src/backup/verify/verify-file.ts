@@ -2,9 +2,7 @@
 // match the manifest, and segments must contain valid batches (checksums, order, offsets, number). Reports all
 // problems.
 //
-// An archive consists of one or more files, called parts, in which each tar entry is a gzip member of its own. The
-// manifest at the end of an archive is its table of contents. A segment is an entry of the archive with a few MiB of
-// one partition's record batches.
+// An archive consists of one or more files, called parts, in which each tar entry is a gzip member of its own.
 import { compact } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'

@@ -1,8 +1,5 @@
 // Decodes every batch of a backup's archive, and compares its records with the manifest, the archive's table of
 // contents. Checksums only prove that the archive has not changed; this also proves that kdr wrote it correctly.
-//
-// A segment is an entry of the archive with a few MiB of one partition's record batches. A merged archive joins several
-// consecutive backups of a chain, its members, and replaces them.
 import { pushToGroup, sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'

@@ -1,6 +1,5 @@
-// Extends S3 Object Lock over a whole chain. A chain is a full backup with the incremental backups that continue it.
-// Object Lock protects single objects, but a backup cannot be restored without the earlier ones of its chain. So after
-// each backup, kdr locks the whole chain for as long as that backup.
+// Extends S3 Object Lock over a whole chain. Object Lock protects single objects, but a backup cannot be restored
+// without the earlier ones of its chain. So after each backup, kdr locks the whole chain for as long as that backup.
 import { onKdrError } from '../../errors.ts'
 import type { StoreRetention } from '../../ports/backup-store.ts'
 import { hours, type Instant, type Millis } from '../../units.ts'

@@ -1,6 +1,5 @@
-// Takes the locks of a backup store, and waits for them. The lock of a killed kdr outlives it by minutes. A lease is a
-// lock that expires unless its holder renews it. kdr protect is the long-running process that makes a backup every few
-// seconds, and a merge joins several of its backups into one archive. A store has these locks:
+// Takes the locks of a backup store, and waits for them. The lock of a killed kdr outlives it by minutes. A store has
+// these locks:
 //
 // - `backups` is taken to create or delete backups, and is the only lock that an older kdr knows. Its holder also
 //   removes unfinished files, but only those whose name has a time in whole seconds: `full_backup_20261123_031500`.

@@ -2,8 +2,7 @@
 // and the final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 //
 // The final manifest is the archive's table of contents, and the provisional one only says which backup the file
-// belongs to. An entry is one file inside the tar archive of a backup. A segment is an entry of the archive with a few
-// MiB of one partition's record batches. A large archive is split into several files, called parts.
+// belongs to.
 import { createHash } from 'node:crypto'
 import { freeBuffer, freeEachAfterUse, type Slab, SlabPool, transformJoined } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'

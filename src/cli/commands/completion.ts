@@ -64,10 +64,7 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
     return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))
   })
 
-/**
- * Lists the faults (the ways in which a drill can break a cluster) for the scenario on the command line, or else all
- * faults.
- */
+/** Lists the faults for the scenario on the command line, or else all faults. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
   if (words.includes('failover')) return toCompletionWords(PAIR_DRILL_FAULTS)
   const scenario = ALL_SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((name) => words.includes(name)))

@@ -1,6 +1,5 @@
-// kdr failback [pair]: moves the clients back from the standby cluster to the primary, after a failover. The two
-// clusters are called a pair. The command also recovers the stranded records, which had not reached the standby at the
-// failover.
+// kdr failback [pair]: moves the clients back from the standby cluster to the primary, after a failover. The command
+// also recovers the stranded records.
 import type { ExitName } from '../../errors.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'

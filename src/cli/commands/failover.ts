@@ -1,5 +1,5 @@
 // kdr failover [pair]: moves the clients from a primary cluster to its standby, either because the primary is lost or
-// as a planned switch. The two clusters are called a pair. To "fence" the primary means to block writes to it.
+// as a planned switch. To "fence" the primary means to block writes to it.
 import { type ExitName, usageError } from '../../errors.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'

@@ -1,5 +1,5 @@
-// kdr help [topic]: prints the help of a command, the list of exit codes, of guards (kdr's safety checks) or of
-// glossary words, or the meaning of one word, as in `kdr help isr`.
+// kdr help [topic]: prints the help of a command, the list of exit codes, of guards or of glossary words, or the
+// meaning of one word, as in `kdr help isr`.
 import type { Command } from 'commander'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'

@@ -1,8 +1,7 @@
 // Renders the output of `kdr show` as a Markdown page that tells a person how to do a recovery by hand.
 //
-// A runbook is the list of numbered steps of a recovery. The page gives each step's reason, commands and check, with
-// texts from the scenario's page.ts. With -v, it also lists the tasks (single checks and changes) that kdr runs for
-// each step. Own steps are the steps that a team adds to kdr's recoveries in its configuration.
+// The page gives each step's reason, commands and check, with texts from the scenario's page.ts. With -v, it also lists
+// the tasks that kdr runs for each step.
 import { compact } from '../../collections.ts'
 import { groupByStep } from '../../engine/outline.ts'
 import { describeOwnAction, describeOwnConditions } from '../../engine/own-steps/placement.ts'

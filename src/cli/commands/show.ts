@@ -2,9 +2,6 @@
 // a cluster, the commands have the names of its nodes. With --offline, the page is a checklist for paper.
 //
 // This file gathers the facts for the page, and show-page.ts renders it.
-//
-// A scenario is one kind of disaster, and its runbook is the list of its steps. Own steps are those that a team has
-// added in its configuration. A pair is a primary cluster and its standby.
 
 import { withOwnSteps } from '../../engine/own-steps/placement.ts'
 import type { Runbook } from '../../engine/step.ts'

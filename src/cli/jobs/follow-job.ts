@@ -130,8 +130,8 @@ export const followJobToResult = async <T>(
   })
 }
 
-// The error code for a kdr that has lost its run (a restore or recovery) to another kdr, which used --take-over. The
-// kdr that holds the cluster's lock is called the coordinator, and only it may start and remove the run's Jobs.
+// The error code for a kdr that has lost its run to another kdr, which used --take-over. The kdr that holds the
+// cluster's lock is called the coordinator, and only it may start and remove the run's Jobs.
 
 const RUN_TAKEN_CODE = 'run-taken'
 
@@ -183,8 +183,8 @@ export class CoordinatorLock implements RunLock {
   }
 
   /**
-   * Throws `run-taken` if this kdr is no longer the coordinator. It compares the lock's fencing token (`fence`), a
-   * number that rises with each new holder. Also throws if the lock cannot be read.
+   * Throws `run-taken` if this kdr is no longer the coordinator. It compares the lock's fencing token (`fence`). Also
+   * throws if the lock cannot be read.
    */
   async assertCoordinator(): Promise<void> {
     if (this.#acquired === null) return

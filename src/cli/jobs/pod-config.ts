@@ -82,10 +82,7 @@ interface PodConfigSources {
   readonly pairs?: PodPairs | undefined
 }
 
-/**
- * The `pairs` and `clusters` sections with which pods reach the other cluster of a pair. A pair is a primary cluster
- * and a standby that MirrorMaker 2 copies it to.
- */
+/** The `pairs` and `clusters` sections with which pods reach the other cluster of a pair. */
 interface PodPairs {
   readonly pairs: ConfigSection
   readonly clusters: ConfigSection

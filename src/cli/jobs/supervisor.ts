@@ -1,5 +1,5 @@
 // Starts, follows and removes the Kubernetes Jobs in which pods create, verify or restore a backup. Every Job that kdr
-// starts goes through this file. A store is the folder or bucket that holds the backups.
+// starts goes through this file.
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import type { JobRunner } from '../../ports/workers.ts'

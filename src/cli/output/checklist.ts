@@ -1,10 +1,8 @@
 // Turns the events of a recovery into the lines that stay on the screen or in a log, also for a dry run.
 //
-// A run has numbered steps, and each step consists of tasks, which are single checks or changes. The events named
-// `step.*` are about tasks. Below the heading of a step, each change and each new result gets one line. A task can mark
-// its result as routine, which hides it, or give a brief text, which replaces its title. With -v, everything is shown.
-//
-// A gate is the question that kdr asks before a change.
+// The events named `step.*` are about tasks. Below the heading of a step, each change and each new result gets one
+// line. A task can mark its result as routine, which hides it, or give a brief text, which replaces its title. With -v,
+// everything is shown.
 
 import { compact } from '../../collections.ts'
 import type { Gate, RunEvent } from '../../engine/events.ts'

@@ -3,11 +3,10 @@
 //
 // Each statement about the cluster has one of three labels:
 // - `now`: kdr has measured it.
-// - `expected`: kdr predicts it for the time after the changes above it. The code calls this "projected".
+// - `expected`: kdr predicts it for the time after the changes above it.
 // - `assumed`: it belongs to a failure that --assume-failure has made up.
 //
-// A task is one check or change inside a numbered step; the events call it `step`. The event `step.withheld` reports a
-// task that the dry run did not carry out.
+// The events call a task `step`. The event `step.withheld` reports a task that the dry run did not carry out.
 import { compact } from '../../collections.ts'
 import type { AskedGate, RunEvent } from '../../engine/events.ts'
 import { getGuardName } from '../../model/guards.ts'

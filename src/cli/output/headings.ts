@@ -2,7 +2,7 @@
 // says which branch the run has taken where it had a choice.
 //
 // A heading is printed only once its step has something to show, so a step with nothing to do has none. Journals of
-// older releases have no numbered steps. They get the titles of their phases (groups of steps) instead.
+// older releases have no numbered steps. They get the titles of their phases instead.
 import type { RunEvent } from '../../engine/events.ts'
 import type { RunEventOfType } from './run-messages.ts'
 import type { TextStyle } from './text.ts'

@@ -1,5 +1,5 @@
-// Builds the JUnit report of a recovery for CI systems, from its events. The report has a test case for each task (a
-// single check or change), one for each safety check that refused, and one for the run as a whole.
+// Builds the JUnit report of a recovery for CI systems, from its events. The report has a test case for each task, one
+// for each safety check that refused, and one for the run as a whole.
 import type { RunEvent } from '../../engine/events.ts'
 import { writeReportFile } from './atomic-file.ts'
 import { formatRunVerdict, type RunEventOfType } from './run-messages.ts'

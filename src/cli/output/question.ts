@@ -30,8 +30,8 @@ const formatPlanTitle = ({ done, changes, revision, endsAt }: ChangePlan): strin
 }
 
 /**
- * Counts changes by their effect (the kind of change), as in `7 restart, 2 delete`. This summarises the changes that a
- * shortened plan leaves out.
+ * Counts changes by their effect, as in `7 restart, 2 delete`. This summarises the changes that a shortened plan leaves
+ * out.
  */
 const countEffects = (changes: readonly PlannedChange[]): string => {
   const effects = changes.map(({ gate }) => gate.effect)

@@ -1,12 +1,9 @@
 // Gets approval for the changes of a recovery, either from flags or by asking the operator. It also asks what to do
 // after a failure.
 //
-// - An effect is the kind of a change, such as `restart` or `delete`.
-// - A gate is the question before a change. It asks y/N, or it is a challenge, for which the operator types a given
-//   text.
-// - A grant is an approval by flags: --allow, --confirm or --accept-loss. At a terminal, grants answer only y/N
-//   questions.
-// - A guard is a safety check that can refuse a change. --force overrides some of them.
+// - A gate asks y/N, or it is a challenge.
+// - At a terminal, grants answer only y/N questions.
+// - --force overrides some guards.
 // - The plan is the list of upcoming changes that is shown above a question.
 //
 // Enter, n, Ctrl-D and a closed terminal all mean No. Ctrl-C interrupts the run.
@@ -138,7 +135,7 @@ export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly 
 const MAX_ANSWER_ATTEMPTS = 3
 
 interface PrompterDeps extends PromptDeps {
-  /** The effects of `--allow`, whose y/N questions are not asked. A challenge (a text to type) is always asked. */
+  /** The effects of `--allow`, whose y/N questions are not asked. A challenge is always asked. */
   readonly allow?: readonly Effect[]
 }
 

@@ -1,5 +1,4 @@
-// Records the end of an incident. An incident is the series of recovery runs for one failure, and kdr adds up their
-// losses.
+// Records the end of an incident. kdr adds up the losses of an incident's runs.
 //
 // If people repair the cluster by hand, no run marks the end. So a command that finds the cluster healthy writes that
 // time to a file on this machine. Otherwise the next failure would count as the same incident, and inherit its loss.

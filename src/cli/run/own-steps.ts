@@ -1,8 +1,6 @@
-// Selects the own steps for a run, and checks that each has a place in it. Own steps are the steps that a team adds to
-// kdr's recoveries in its configuration.
+// Selects the own steps for a run, and checks that each has a place in it.
 //
-// A runbook is the list of tasks of one recovery, restore or failover, and a phase is a named group of its tasks. An
-// own step names an anchor, which is the phase or task before or after which it runs.
+// An own step names an anchor, which is the phase or task before or after which it runs.
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { unique } from '../../collections.ts'
 import { DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
@@ -147,9 +145,9 @@ const selectOwnSteps = (steps: readonly ConfiguredStep[], id: string, all: reado
  * Returns a function that gives the own steps for a runbook on this cluster. A step that would not work causes only a
  * warning, because a mistake in it must not prevent a recovery.
  *
- * Own steps act on real systems. So on a lab (a practice cluster) they are marked `withheld` and do not run, unless
- * they have `labs: true`. A `found` cluster is not in the configuration, and has no section of its own. The `kind` is
- * `page` if the steps are only printed, as by `kdr show`.
+ * Own steps act on real systems. So on a lab they are marked `withheld` and do not run, unless they have `labs: true`.
+ * A `found` cluster is not in the configuration, and has no section of its own. The `kind` is `page` if the steps are
+ * only printed, as by `kdr show`.
  */
 export const openOwnSteps = async (
   invocation: Invocation,

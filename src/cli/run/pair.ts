@@ -1,9 +1,7 @@
-// Runs a failover or a failback. Both are called a move here, because they move the clients from one cluster of a pair
-// (the source) to the other (the target). A pair is a primary cluster and a standby that MirrorMaker 2 copies it to.
+// Runs a failover or a failback.
 //
-// The engine works on one `World`, which is an opened cluster. For a move it gets the target's world, changed in three
-// ways: it has the pair's name, it locks both clusters, and its surveys (readings of the cluster's state) also cover
-// the source and the mirror.
+// The engine works on one `World`. For a move it gets the target's world, changed in three ways: it has the pair's
+// name, it locks both clusters, and its surveys also cover the source and the mirror.
 import { compact } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -147,10 +145,7 @@ export const composePairRun = (
 
 export interface PairRunRequest {
   readonly kind: PairRunKind
-  /**
-   * Whether a failback replays the stranded records, which are those that never reached the standby. The default is
-   * true.
-   */
+  /** Whether a failback replays the stranded records. The default is true. */
   readonly replay?: boolean | undefined
   /** The backup store. If omitted, it is that of --store, or the primary's in the configuration. */
   readonly store?: string | null | undefined

@@ -1,8 +1,7 @@
 // Opens and closes everything that one run of `kdr recover` needs, whether it is new or resumed: its output and report,
 // and the backups and pods that its steps use.
 //
-// A scenario is one kind of disaster, with the steps that recover from it. A runbook is the list of steps that a run
-// executes. A rebuild creates a completely lost cluster again, and restores a backup into it.
+// A rebuild creates a completely lost cluster again, and restores a backup into it.
 
 import { findNewestBackedUpLogs, findNewestSurveyedLogs } from '../../backup/choose/newest-logs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -38,8 +37,8 @@ import { withClusterTitle } from './scenario.ts'
 import { openRunSession, type RunSession } from './session.ts'
 
 /**
- * A function that executes a runbook. It must use the given `world` (the opened cluster), because that has the lock
- * which tells whether another kdr has taken the run over.
+ * A function that executes a runbook. It must use the given `world`, because that has the lock which tells whether
+ * another kdr has taken the run over.
  */
 type RunbookRunner = (runbook: Runbook<RecoveryOptions>, world: World) => Promise<RunResult>
 

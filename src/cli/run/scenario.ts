@@ -1,5 +1,5 @@
 // Prepares a scenario for a run: finds it by name, and builds its options from the command line and the cluster's
-// configuration. A scenario is one kind of disaster, with the steps that recover from it.
+// configuration.
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'

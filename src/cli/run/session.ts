@@ -2,8 +2,7 @@
 // also builds the dependencies that the engine needs, and prints the result. Recoveries, restores, drills, dry runs and
 // resumes all use it.
 //
-// A `World` is an opened cluster: the clients for its Kafka and its platform, and its lock. A runbook is the list of
-// steps that a run executes. In the code, a dry run is called a rehearsal.
+// In the code, a dry run is called a rehearsal.
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink, RunEvent } from '../../engine/events.ts'

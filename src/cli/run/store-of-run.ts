@@ -1,4 +1,4 @@
-// Finds the backup store (a folder or bucket) that an earlier run used, so that the run can be resumed without --store.
+// Finds the backup store that an earlier run used, so that the run can be resumed without --store.
 import { isPlainObject } from '../../collections.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { KdrError } from '../../errors.ts'

@@ -1,6 +1,6 @@
-// Builds what a run (a recovery or restore) needs to be shared with colleagues. A worker process uploads the run's
-// journal to the backup store, so that a colleague can watch or resume the run on another machine. A `Team` is one such
-// store, and a "view" is the runs and locks that kdr has last read from it.
+// Builds what a run needs to be shared with colleagues. A worker process uploads the run's journal to the backup store,
+// so that a colleague can watch or resume the run on another machine. A `Team` is one such store, and a "view" is the
+// runs and locks that kdr has last read from it.
 
 import { createRunSharing, observeAndLock } from '../../backup/runs/sharing.ts'
 import type { RunDeps } from '../../engine/interaction.ts'

@@ -1,4 +1,4 @@
-// Merges the runs (recoveries and restores) of this machine with those that colleagues have shared, into one history.
+// Merges the runs of this machine with those that colleagues have shared, into one history.
 //
 // A run is shared by copying its journal and its lock to a backup store. A `Team` is one such store, and a worker
 // process makes all requests to it. If a run is both here and in the store, kdr uses the journal that is further ahead.

@@ -1,5 +1,5 @@
-// Chooses and opens the backup store of a command, which is a folder or a bucket. The store comes from --store, from
-// the path of a backup, or from the configuration; kdr never guesses it.
+// Chooses and opens the backup store of a command. The store comes from --store, from the path of a backup, or from the
+// configuration; kdr never guesses it.
 //
 // This file also loads the encryption keys, which only the configuration can name. A recovery gets archives that are
 // already opened, and never the keys. The code for each cloud is imported only when it is needed.

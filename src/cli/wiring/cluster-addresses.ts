@@ -74,7 +74,7 @@ export const resolveClusterAddresses = async (
 ) => {
   const signal = systemClock.deadline(timeout, interrupt)
   const { bootstrap, zookeeper } = settings
-  // A lab (a practice cluster) records all its servers. If it lists no ZooKeeper server, it has none.
+  // A lab records all its servers. If it lists no ZooKeeper server, it has none.
   const isComplete = zookeeper.length > 0 && settings.kafkaUser === undefined
   if (bootstrap.length > 0 && (isComplete || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
 

@@ -1,6 +1,6 @@
 // Discovers Kafka clusters where kubectl and docker would look: in the current context of the kubeconfig, and in the
 // Docker engine. It only lists pods and containers, and connects to no broker. This file also builds the errors for
-// finding no cluster or several. A lab is a disposable cluster that kdr starts for practice.
+// finding no cluster or several.
 import { existsSync } from 'node:fs'
 import type { KubeconfigChoice } from '../../adapters/kubernetes/kubeconfig-files.ts'
 import { compact, omitUndefined } from '../../collections.ts'

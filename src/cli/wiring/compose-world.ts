@@ -2,8 +2,7 @@
 // `World`.
 //
 // The platform is what runs the servers: Kubernetes, Docker, hosts with systemd, or local processes. Its code is
-// imported only if the cluster uses it. A port is the interface through which kdr talks to one of these systems. A
-// survey is one reading of the cluster's state.
+// imported only if the cluster uses it.
 
 import { createHash } from 'node:crypto'
 import { setMaxListeners } from 'node:events'

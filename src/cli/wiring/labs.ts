@@ -1,6 +1,5 @@
-// Opens the disposable clusters that kdr uses for practice and drills. Such a cluster is called a lab, and runs as
-// local processes, in Docker, or in a Kubernetes namespace. There is also a simulated cluster in memory. Their code is
-// imported only when it is needed.
+// Opens labs. A lab runs as local processes, in Docker, or in a Kubernetes namespace. There is also a simulated cluster
+// in memory. Their code is imported only when it is needed.
 import { dirname, join, resolve } from 'node:path'
 import type { KubernetesSettings } from '../../adapters/kubernetes/open-kubernetes.ts'
 import { compact, unique } from '../../collections.ts'

@@ -1,6 +1,5 @@
-// Finds the pair that a command is about, and opens both of its clusters. A pair is a primary cluster and a standby
-// that MirrorMaker 2 copies it to. Pairs come from the configuration, or from labs, which are practice clusters that
-// kdr has started.
+// Finds the pair that a command is about, and opens both of its clusters. Pairs come from the configuration, or from
+// labs.
 
 import { openConnectors } from '../../adapters/connect/connectors.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'

@@ -1,6 +1,5 @@
-// Splits each adapter (the client for Kafka, ZooKeeper or a platform such as Kubernetes) into one object with its
-// reading functions and one with its writing functions. Code that should only read gets only the first, so it cannot
-// change anything.
+// Splits each adapter into one object with its reading functions and one with its writing functions. Code that should
+// only read gets only the first, so it cannot change anything.
 //
 // `pick` does not bind methods, so the functions of an adapter must not use `this`.
 import { pick } from '../../collections.ts'

@@ -1,6 +1,6 @@
 // Selects the cluster that a command works on, and the login for it. kdr takes the first of these that applies:
 // 1. The cluster whose location flags give, such as --bootstrap or --namespace.
-// 2. A cluster with a name: one in the configuration, or a lab (a practice cluster that kdr has started).
+// 2. A cluster with a name: one in the configuration, or a lab.
 // 3. The brokers in the client.properties of --command-config.
 // 4. The only Kafka that kdr discovers in Kubernetes or Docker.
 //

@@ -1,6 +1,5 @@
-// A team shares the journals and locks of its runs (recoveries and restores) through a backup store, so that a
-// colleague can watch or resume a run on another machine. This file chooses those stores, and opens the local cache of
-// each as a `Team`.
+// A team shares the journals and locks of its runs through a backup store, so that a colleague can watch or resume a
+// run on another machine. This file chooses those stores, and opens the local cache of each as a `Team`.
 import { createHash } from 'node:crypto'
 import { join } from 'node:path'
 import { installJournal } from '../../adapters/system/run-store.ts'
@@ -91,7 +90,7 @@ const resolveStoreFlag = ({ options: { store } }: Invocation): string | null =>
  * Opens the store in which a run on this cluster is shared. It is the first of these that exists:
  *
  * 1. The configured store, because colleagues look there even if the run reads a backup from elsewhere. A run on a lab
- *    (a practice cluster) skips this store if the configuration has real clusters.
+ *    skips this store if the configuration has real clusters.
  * 2. The store of --store.
  * 3. `earlier`, where a resumed run was shared before.
  *

@@ -1,5 +1,5 @@
-// The timeouts for requests to a cluster, and for a survey, which is one reading of the cluster's whole state. They are
-// longer on Kubernetes and on remote hosts, where kdr connects through a tunnel.
+// The timeouts for requests to a cluster, and for a survey. They are longer on Kubernetes and on remote hosts, where
+// kdr connects through a tunnel.
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { PlatformSettings } from '../../config/load.ts'
 import { type Millis, seconds } from '../../units.ts'

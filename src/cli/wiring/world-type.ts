@@ -1,6 +1,5 @@
-// Defines `World`, which is an opened cluster as a command gets it. It has the ports (the interfaces to Kafka,
-// ZooKeeper and the platform, such as Kubernetes), the function `observe`, and the cluster's lock. `observe` takes a
-// survey, which is one reading of the cluster's state.
+// Defines `World`, which is an opened cluster as a command gets it. It has the ports, the function `observe`, and the
+// cluster's lock. `observe` takes a survey.
 //
 // The type has its own file, so that world.ts need not load the large compose-world.ts until it opens a cluster.
 

@@ -1,9 +1,6 @@
 // Opens the things that commands work with: a cluster, kdr's state on this machine, and a cluster's Kubernetes Jobs,
 // Prometheus and notifier.
 //
-// A `World` is an opened cluster: the clients for its Kafka and its platform, and its lock. A lab is a disposable
-// cluster that kdr starts for practice.
-//
 // Commands do not import the adapters for real systems themselves, but get them from this folder. The adapters are
 // imported on demand, so that simple commands start quickly.
 import { existsSync } from 'node:fs'
@@ -26,8 +23,8 @@ import { computeRequestTimeout } from './timeouts.ts'
 import type { World } from './world-type.ts'
 
 /**
- * Takes a survey, which is one reading of the cluster's state, with all its standard parts. Do not pass a signal with a
- * deadline: the survey has its own, and an earlier abort would discard all its results.
+ * Takes a survey with all its standard parts. Do not pass a signal with a deadline: the survey has its own, and an
+ * earlier abort would discard all its results.
  */
 export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> =>
   observe(STANDARD_ASPECTS, null, signal)

@@ -1,11 +1,9 @@
 // kdr assess: finds the records that a cluster has lost, by comparing it with a baseline. A baseline is a backup or a
-// saved survey, which is a snapshot of the cluster's topics and offsets.
+// saved survey.
 //
 // The operator can name the baseline. By default, kdr looks at the latest recovery, which may have taken several runs,
 // and uses the last baseline before each of them. With --save, the command instead saves a survey for a later
 // comparison.
-//
-// A doubt is a reason why more may be lost than kdr has counted.
 
 import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'

@@ -1,6 +1,6 @@
 // Finds the baseline for `kdr assess`: the earlier state that the cluster is compared with to count lost records. It is
-// a backup, another cluster, or a saved survey (a snapshot of topics and offsets). If the operator names none, kdr
-// takes the last survey or backup before the loss.
+// a backup, another cluster, or a saved survey. If the operator names none, kdr takes the last survey or backup before
+// the loss.
 import { existsSync, statSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import { findClusterBackup } from '../../../backup/choose/latest.ts'

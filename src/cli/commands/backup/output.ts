@@ -1,5 +1,5 @@
-// Formats backups and restores for the `kdr backup` commands. A chain is a full backup and the incremental backups that
-// build on it. "The old script" is the shell script that made backups before kdr; kdr can still read its archives.
+// Formats backups and restores for the `kdr backup` commands. "The old script" is the shell script that made backups
+// before kdr; kdr can still read its archives.
 import {
   type BackupManifest,
   type BackupStatus,

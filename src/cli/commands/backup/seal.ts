@@ -1,5 +1,5 @@
-// kdr backup seal: joins the parts (shards) that several `kdr backup create --shard` processes have stored into one
-// backup. It needs no cluster.
+// kdr backup seal: joins the shards that several `kdr backup create --shard` processes have stored into one backup. It
+// needs no cluster.
 import { sealBackup } from '../../../backup/shards/seal.ts'
 import type { ExitName } from '../../../errors.ts'
 import { advise } from '../../../model/advice.ts'

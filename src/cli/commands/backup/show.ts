@@ -1,6 +1,5 @@
 // kdr backup show NAME: prints the contents of a backup, the offsets of its groups, and which records Kafka would
-// delete right after a restore. A chain is a full backup and the incremental backups that build on it. "The old script"
-// is the shell script that made backups before kdr.
+// delete right after a restore. "The old script" is the shell script that made backups before kdr.
 import { formatBackupGap, listBackupGaps } from '../../../backup/format/gaps.ts'
 import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import {

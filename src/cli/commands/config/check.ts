@@ -107,7 +107,7 @@ const listEscalationChecks = (
     .map((check) => ({ path: '', check }))
 }
 
-/** Checks that both clusters of each failover pair exist, in the configuration or as labs (practice clusters). */
+/** Checks that both clusters of each failover pair exist, in the configuration or as labs. */
 const listPairChecks = async ({ env }: Invocation, { settings }: LoadedConfig): Promise<readonly ConfigCheck[]> => {
   const knownClusters = [
     ...Object.keys(settings.clusters ?? {}),

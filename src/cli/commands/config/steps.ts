@@ -1,9 +1,9 @@
 // kdr config steps [scenario]: lists the places at which a team can add its own steps to a recovery. It needs no
 // cluster.
 //
-// Each scenario (a kind of recovery) has numbered steps. These consist of tasks, which are single checks or changes,
-// and are grouped into phases. The configuration uses the id of a phase or task in `before` and `after`. The list also
-// shows the own steps that are already configured. In the code, a task has the kind `step`.
+// Each scenario has numbered steps. These consist of tasks, and are grouped into phases. The configuration uses the id
+// of a phase or task in `before` and `after`. The list also shows the own steps that are already configured. In the
+// code, a task has the kind `step`.
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { withOwnSteps } from '../../../engine/own-steps/placement.ts'
 import { getOwnStep, type Outline, type RunbookPart } from '../../../engine/step.ts'

@@ -13,10 +13,7 @@ interface FindingsLayout {
   readonly rows: number
   /** The number of terminal rows that a line takes beside its label. */
   readonly countRows: (line: string) => number
-  /**
-   * The kind of the finding that the screen already shows as the main result (the verdict). Only its advice is added
-   * here.
-   */
+  /** The kind of the finding that the screen already shows as the verdict. Only its advice is added here. */
   readonly verdictFinding: ClientFinding['kind'] | null
 }
 

@@ -1,8 +1,5 @@
-// kdr diagnose: takes a survey (one reading of the cluster's state), and says what is broken, which command repairs it
-// and what not to do, as text or as JSON (docs/reference/json.md). Repeats with --watch.
-//
-// The verdict is the name of the failure, or `healthy`. The open run is a recovery that is under way or unfinished. The
-// store is the folder or bucket with the backups, where colleagues also share their runs.
+// kdr diagnose: takes a survey, and says what is broken, which command repairs it and what not to do, as text or as
+// JSON (docs/reference/json.md). Repeats with --watch.
 
 import { topicGlobToRegExp } from '../../../backup/topic-selection.ts'
 import { compact, pick } from '../../../collections.ts'
@@ -171,8 +168,8 @@ const WATCH_INTERVAL_MS: Millis = seconds(5)
 const LOCK_TIMEOUT_MS: Millis = seconds(1)
 
 /**
- * Reads the state of the mirror (MirrorMaker 2) between this cluster and its standby or primary. Returns a function
- * that judges the mirror once the survey is done, or null if the cluster has no such partner.
+ * Reads the state of the mirror between this cluster and its standby or primary. Returns a function that judges the
+ * mirror once the survey is done, or null if the cluster has no such partner.
  */
 const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal: AbortSignal) => {
   const pair = await findPairOfCluster(invocation, world.name)

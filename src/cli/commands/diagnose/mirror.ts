@@ -1,6 +1,6 @@
-// The part of `kdr diagnose` for a cluster that belongs to a pair: a primary and a standby that MirrorMaker 2 (the
-// mirror) copies it to. It reports whether the mirror keeps up. If the active cluster is down, it lists a failover
-// beside the possible recoveries, each with its time and its loss, so that the operator can choose.
+// The part of `kdr diagnose` for a cluster that belongs to a pair. It reports whether the mirror keeps up. If the
+// active cluster is down, it lists a failover beside the possible recoveries, each with its time and its loss, so that
+// the operator can choose.
 //
 // A glance is a quick reading of the mirror's state on both clusters.
 
@@ -88,8 +88,8 @@ const judgeMirror = ({ pair, source, target, record, lag }: MirrorGlance): Pick<
 const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): string => {
   if (!lag.known) return 'loss not known'
   const copiedUntil = at - lag.value
-  // `kdr protect` saves bookmarks (the positions of groups) only while the source answers. So the last one shows how
-  // long the source kept working after the mirror's last copy.
+  // `kdr protect` saves bookmarks only while the source answers. So the last one shows how long the source kept working
+  // after the mirror's last copy.
   const workedLongerBy: Millis = bookmarks.known ? bookmarks.value.at - copiedUntil : 0
   const extraNote =
     workedLongerBy > seconds(5) ? `; ${source} worked for at least ${formatDuration(workedLongerBy)} longer` : ''

@@ -1,5 +1,4 @@
-// Finds the open run of a cluster for `kdr diagnose`. A run is one execution of a recovery or restore, with a journal
-// of its events. It is open if it is still working on the cluster, or has stopped with work left.
+// Finds the open run of a cluster for `kdr diagnose`.
 //
 // This file also decides what an open run means for the next command: follow the run, resume it, or take over its lock.
 // The diagnosis must never advise a command that the lock would refuse.

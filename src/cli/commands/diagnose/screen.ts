@@ -1,6 +1,6 @@
 // Formats the text of `kdr diagnose` so that it fits on one screen. It begins with a summary, called the story: the
-// cluster, the verdict (the name of the failure), the impact on clients, and other failures. It ends with `Next:`, the
-// command to run. Long texts are cut to fit. With -v nothing is cut, and the evidence follows the story.
+// cluster, the verdict, the impact on clients, and other failures. It ends with `Next:`, the command to run. Long texts
+// are cut to fit. With -v nothing is cut, and the evidence follows the story.
 
 import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'

@@ -1,8 +1,7 @@
 // Builds the view of `kdr diagnose`, which is the data behind both its screen and its JSON. It has the diagnosis, the
 // impact on clients, any recovery that is under way or unfinished (the open run), and the advice.
 //
-// The advice is either `next`, the kdr command to run, or `instead`, a text for what must be done by hand. A pair is a
-// primary cluster and a standby that MirrorMaker 2 copies it to.
+// The advice is either `next`, the kdr command to run, or `instead`, a text for what must be done by hand.
 //
 // `spellCommands` turns each message into a string whose kdr commands have the operator's flags, such as --cluster.
 // `Spelt<T>` is the type `T` after that.

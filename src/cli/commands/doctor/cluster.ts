@@ -2,8 +2,8 @@
 // must get the lock. Of Schema Registry and Kafka Connect it checks whether kdr can see them, not whether they are
 // healthy.
 //
-// These checks are part of `kdr doctor`. Most of them judge a survey, which is one reading of the cluster's state. The
-// platform is what runs the servers: Kubernetes, Docker, hosts with systemd, or local processes.
+// These checks are part of `kdr doctor`. Most of them judge a survey. The platform is what runs the servers:
+// Kubernetes, Docker, hosts with systemd, or local processes.
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'

@@ -1,6 +1,5 @@
 // Defines a finding, which is the result of one check of `kdr doctor`, with advice on how to fix a problem. This file
-// also has the checks of this machine: whether it can run kdr, and whether it can run a lab (a practice cluster of
-// local processes).
+// also has the checks of this machine: whether it can run kdr, and whether it can run a lab.
 import fs from 'node:fs'
 import os from 'node:os'
 import { dirname, join } from 'node:path'

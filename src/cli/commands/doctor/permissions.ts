@@ -1,8 +1,7 @@
 // The checks of `kdr doctor` for kdr's permissions: the Kafka ACLs for a recovery and for a backup, and the Kubernetes
 // roles for a recovery and for running Jobs.
 //
-// A canary topic is a temporary topic with which kdr tests that records can be written and read. A survey is one
-// reading of the cluster's state.
+// A canary topic is a temporary topic with which kdr tests that records can be written and read.
 import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'

@@ -1,5 +1,5 @@
-// The check of kdr doctor for the backup store, which is the folder or bucket that holds the backups. It tries what a
-// backup needs: list, lock, write, read and delete. It uses a lock and a file of its own, so it disturbs no backup.
+// The check of kdr doctor for the backup store. It tries what a backup needs: list, lock, write, read and delete. It
+// uses a lock and a file of its own, so it disturbs no backup.
 import { randomBytes } from 'node:crypto'
 import { describeDeletedBackups, findDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { listStoredNames, putSmallObject, readSmallObject } from '../../../backup/small-objects.ts'

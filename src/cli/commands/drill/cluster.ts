@@ -1,5 +1,5 @@
 // The code that all drills share: the type of the cluster that a drill works on, helpers to open one, and the layout of
-// a drill's result. A drill breaks a disposable cluster on purpose, recovers it, and scores the result.
+// a drill's result.
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import { resolveStateDir } from '../../../config/load.ts'

@@ -1,8 +1,7 @@
 // kdr drill <scenario>: breaks a disposable cluster on purpose, and recovers it with the same steps as in an incident.
 //
-// A scenario is one kind of disaster, with the steps that recover from it. A fault is one way of breaking the cluster
-// that leads to it. The drill writes records to a test topic (the ledger) meanwhile, and checks afterwards that no
-// acknowledged record is lost.
+// The drill writes records to a test topic (the ledger) throughout, and checks afterwards that no acknowledged record
+// is lost.
 
 import { compact } from '../../../collections.ts'
 import { type DrillRequest, runDrill } from '../../../drill/drill.ts'

@@ -1,8 +1,6 @@
-// kdr drill failover: tests a failover on a disposable pair, which is a primary cluster and a standby that MirrorMaker
-// 2 copies it to. It moves clients under load to the standby and back, with the steps of `kdr failover` and `kdr
-// failback`. This file sets the pair up and prints the result; the drill itself is in src/drill/failover.
-//
-// A lab is a disposable cluster that kdr starts for practice.
+// kdr drill failover: tests a failover on a disposable pair. It moves clients under load to the standby and back, with
+// the steps of `kdr failover` and `kdr failback`. This file sets the pair up and prints the result; the drill itself is
+// in src/drill/failover.
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { compact, pick } from '../../../collections.ts'
@@ -172,10 +170,7 @@ const buildReport = (
   phases: [...phases, ...result.phases],
 })
 
-/**
- * Lists the rows of the result. The ledger counts the drill's test records. Stranded records are those that had not
- * reached the standby at the failover.
- */
+/** Lists the rows of the result. The ledger counts the drill's test records. */
 const listReportRows = (report: ReturnType<typeof buildReport>): readonly (readonly Message[])[] => {
   const { ledger, standby, fault, clientsSeconds, stranded, strandedFound } = report
   const mirror = `MirrorMaker 2 ${report.mirror === 'connect' ? 'on Connect' : 'dedicated'}, ${report.policy} policy`

@@ -1,8 +1,7 @@
 // Opens the cluster that a drill will break and recover, and the folders for the drill's backups.
 //
-// A lab is a disposable cluster that kdr starts for practice. The drill uses the lab that --cluster names, a new lab of
-// processes or in Docker, or a simulated cluster. Its backups go into kdr's state folder, where a resumed recovery
-// finds them again, and also into the store that --store names.
+// The drill uses the lab that --cluster names, a new lab of processes or in Docker, or a simulated cluster. Its backups
+// go into kdr's state folder, where a resumed recovery finds them again, and also into the store that --store names.
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { openVerifiedChain } from '../../../backup/read/chain.ts'

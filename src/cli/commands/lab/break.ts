@@ -1,5 +1,5 @@
-// kdr lab break <fault>: breaks a lab on purpose, for example by killing a broker. A lab is a disposable cluster that
-// kdr starts for practice. The command cannot break any other cluster.
+// kdr lab break <fault>: breaks a lab on purpose, for example by killing a broker. The command cannot break any other
+// cluster.
 import { pick } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'

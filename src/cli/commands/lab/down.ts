@@ -1,5 +1,4 @@
-// kdr lab down: stops the processes of a lab and deletes its folder. A lab is a disposable cluster that kdr starts for
-// practice.
+// kdr lab down: stops the processes of a lab and deletes its folder.
 import type { ExitName } from '../../../errors.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'

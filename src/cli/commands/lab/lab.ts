@@ -1,6 +1,5 @@
-// The code that `kdr lab` and `kdr drill` share: choosing a lab, printing its status, and the help on faults. A lab is
-// a disposable cluster that kdr starts for practice. A fault is a way to break it on purpose. A lab can have a standby,
-// which is a second cluster that MirrorMaker 2 fills.
+// The code that `kdr lab` and `kdr drill` share: choosing a lab, printing its status, and the help on faults. A lab can
+// have a standby, which is a second cluster that MirrorMaker 2 fills.
 import { Help } from 'commander'
 import { usageError } from '../../../errors.ts'
 import {

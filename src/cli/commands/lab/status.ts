@@ -1,5 +1,5 @@
-// kdr lab status: shows the nodes of a lab, as a table or as JSON (docs/reference/json.md). A lab is a disposable
-// cluster that kdr starts for practice. The state of its nodes is read live, and not from a file.
+// kdr lab status: shows the nodes of a lab, as a table or as JSON (docs/reference/json.md). The state of its nodes is
+// read live, and not from a file.
 import type { ExitName } from '../../../errors.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'

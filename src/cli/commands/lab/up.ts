@@ -1,4 +1,4 @@
-// kdr lab up: starts a lab, which is a disposable Kafka cluster for practice, as local processes or in Docker.
+// kdr lab up: starts a lab as local processes or in Docker.
 import { join } from 'node:path'
 import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'

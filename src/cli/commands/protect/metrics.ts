@@ -1,8 +1,7 @@
 // The web server of `kdr protect`, the continuous backup process. It serves /metrics for Prometheus, and /healthz.
 //
-// The main figure is the age of the last restorable moment, which is the latest time to which the backups can restore
-// the cluster. It is computed at each request, so it keeps growing while a backup hangs. Bookmarks are the positions of
-// consumer groups that `kdr protect` saves on a standby cluster.
+// The main figure is the age of the last restorable moment. It is computed at each request, so it keeps growing while a
+// backup hangs.
 
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'

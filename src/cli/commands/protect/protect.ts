@@ -1,9 +1,8 @@
 // kdr protect: a long-running process that backs a cluster up every few seconds. It also merges, verifies and prunes
-// the backups in the store (their folder or bucket).
+// the backups in the store.
 //
-// If the cluster is part of a pair (a primary and its standby), the process also saves bookmarks on the standby. These
-// are the positions of consumer groups, which a failover needs. It changes nothing else in a cluster. It never asks a
-// question, and deletes nothing without `--allow delete` and `--confirm`.
+// If the cluster is part of a pair, the process also saves bookmarks on the standby, which a failover needs. It changes
+// nothing else in a cluster. It never asks a question, and deletes nothing without `--allow delete` and `--confirm`.
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'

@@ -1,9 +1,8 @@
 // kdr readiness: checks how well a cluster is prepared for a disaster. It lists the weaknesses, the worst first, each
 // with its evidence and its fix, as text, JSON or metrics for Prometheus.
 //
-// This file gathers the facts: a survey (one reading of the cluster's state), the settings of the brokers and of
-// Kubernetes or Docker, certificates, backups, and the results of drills. The checks themselves are in
-// src/judgement/readiness.
+// This file gathers the facts: a survey, the settings of the brokers and of Kubernetes or Docker, certificates,
+// backups, and the results of drills. The checks themselves are in src/judgement/readiness.
 import { X509Certificate } from 'node:crypto'
 import { listRestorableBackups } from '../../../backup/choose/history.ts'
 import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'

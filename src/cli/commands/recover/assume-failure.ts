@@ -1,7 +1,7 @@
 // kdr recover --dry-run --assume-failure: shows what a recovery would do, while nothing is broken.
 //
-// kdr reads the real cluster's state (a survey), and alters each survey to show the scenario's example of a failure,
-// such as a dead broker. If there is no suitable real cluster, it uses a simulated one.
+// kdr surveys the real cluster, and alters each survey to show the scenario's example of a failure, such as a dead
+// broker. If there is no suitable real cluster, it uses a simulated one.
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,5 +1,5 @@
-// kdr recover [scenario]: runs a recovery, or its dry run. A scenario is one kind of disaster, with the steps that
-// recover from it. Without one, loop.ts diagnoses the cluster and chooses it.
+// kdr recover [scenario]: runs a recovery, or its dry run. Without a scenario, loop.ts diagnoses the cluster and
+// chooses it.
 //
 // This file checks the flags, opens the cluster (`World`), builds the scenario's options, and hands them to the engine.
 

@@ -1,5 +1,4 @@
-// The flags and the help of `kdr recover`: the general help, and one for each scenario. A scenario is one kind of
-// disaster, with the steps that recover from it.
+// The flags and the help of `kdr recover`: the general help, and one for each scenario.
 import { InvalidArgumentError } from 'commander'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { Scenario, ScenarioFlag } from '../../../scenarios/scenario.ts'

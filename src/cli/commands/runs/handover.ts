@@ -1,6 +1,5 @@
 // kdr runs handover [run]: prints one screen for the next shift: what has happened, the current state, and what to do
-// next. It is built from the journal of a run (one recovery or restore), a new diagnosis of the cluster, and the
-// cluster's lock.
+// next. It is built from the journal of a run, a new diagnosis of the cluster, and the cluster's lock.
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { unique } from '../../../collections.ts'

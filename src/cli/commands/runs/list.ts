@@ -1,5 +1,5 @@
 // kdr runs list: lists the runs of this machine, and those that colleagues have shared through the backup store, newest
-// first. A run is one execution of a recovery, a restore or a similar command.
+// first.
 import { describeTeamLock } from '../../../backup/runs/team-lock.ts'
 import type { ExitName } from '../../../errors.ts'
 import {

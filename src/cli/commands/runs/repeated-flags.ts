@@ -1,5 +1,4 @@
-// Lets `kdr runs resume` accept the flags of the command that began the run (a recovery, restore or failover), so that
-// the operator can paste them.
+// Lets `kdr runs resume` accept the flags of the command that began the run, so that the operator can paste them.
 //
 // These flags change nothing, because a run keeps the options with which it was approved. So each must have the same
 // value as before. Only --connect-stopped may be added, because it confirms that the Connect workers are stopped now.

@@ -1,5 +1,4 @@
-// kdr runs show [run]: prints the timeline of a run from its journal. A run is one execution of a recovery or a
-// restore, and its journal is the file that records all its events. With --follow, it keeps printing new events, also
+// kdr runs show [run]: prints the timeline of a run from its journal. With --follow, it keeps printing new events, also
 // those of a colleague's run, whose journal is shared through the backup store.
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'

@@ -1,5 +1,4 @@
-// Runs one of several kdr processes that make a backup together. Each process reads a part of the partitions, called a
-// shard.
+// Runs one of several kdr processes that make a backup together. Each process reads one shard.
 // - With `--shard 2/8`, the operator starts the processes. The first one plans the backup, and the others join it.
 // - With `--workers 4`, this process is a pod of a Kubernetes Job, and Kubernetes tells it its number.
 import type { CreateBackupPorts } from '../../../../backup/create/options.ts'

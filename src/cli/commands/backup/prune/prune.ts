@@ -1,5 +1,4 @@
-// kdr backup prune: deletes old backups and unfinished archives. It always deletes a whole chain, which is a full
-// backup with the incremental backups that build on it.
+// kdr backup prune: deletes old backups and unfinished archives. It always deletes a whole chain.
 //
 // The command first prints its plan: what it keeps and deletes, and why. The operator then approves the plan by typing
 // the name of the backup store, or with --allow delete --confirm.

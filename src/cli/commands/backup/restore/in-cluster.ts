@@ -1,8 +1,8 @@
 // kdr backup restore --in-cluster: Kubernetes Jobs verify the backup if necessary, and then load its records.
 //
 // The kdr on this machine is the coordinator. It asks the operator, keeps the journal and verifies the result, so it
-// must be able to read the backup store too. A run is one execution of the restore. The Jobs are named after the run's
-// id, so that a resumed run finds them again.
+// must be able to read the backup store too. The Jobs are named after the run's id, so that a resumed run finds them
+// again.
 
 import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { sumBy } from '../../../../collections.ts'

@@ -1,11 +1,11 @@
 // kdr backup restore NAME metadata|data|all: restores a backup into a cluster. Like a recovery, it asks before changes
-// and keeps a journal, so `kdr runs resume` can continue it. A run is one such execution.
+// and keeps a journal, so `kdr runs resume` can continue it.
 //
 // A killed restore leaves its lock on the cluster. If the operator repeats the same command, kdr resumes that restore
 // without needing its id or --take-over. It never takes the lock of any other run.
 //
-// Several processes can share the loading of records, each with one part (a shard). The first is the coordinator, which
-// does everything else.
+// Several processes can share the loading of records, each with one shard. The first is the coordinator, which does
+// everything else.
 import { isDeepStrictEqual } from 'node:util'
 import { withEarlierChain } from '../../../../backup/choose/earlier-chain.ts'
 import { chooseLatest, describeBackupAfterReset, type LatestBackup } from '../../../../backup/choose/latest.ts'

@@ -1,6 +1,6 @@
-// kdr backup restore --shard 2/4: loads one part (a shard) of the records of a restore. Another kdr, the coordinator,
-// runs the restore itself, either as shard 1 or by starting pods. This process asks no question and takes no lock,
-// because the coordinator has done both.
+// kdr backup restore --shard 2/4: loads one shard of the records of a restore. Another kdr, the coordinator, runs the
+// restore itself, either as shard 1 or by starting pods. This process asks no question and takes no lock, because the
+// coordinator has done both.
 
 import { isDeepStrictEqual } from 'node:util'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../../backup/restore/options.ts'

@@ -1,5 +1,5 @@
-// kdr drill complete-loss --backup-of CLUSTER: restores the real backup of a cluster into a lab (a temporary local
-// cluster), to prove that it can be restored.
+// kdr drill complete-loss --backup-of CLUSTER: restores the real backup of a cluster into a lab, to prove that it can
+// be restored.
 //
 // 1. Choose the backup and open it. A marker in the backup store (a read lease) keeps kdr protect from deleting it
 //    meanwhile.

@@ -1,5 +1,5 @@
-// Prints the output of `kdr drill complete-loss --backup-of`, which restores a real backup into a temporary cluster (a
-// lab). The output has a warning that real records will be on this machine, the progress, and the result.
+// Prints the output of `kdr drill complete-loss --backup-of`, which restores a real backup into a lab. The output has a
+// warning that real records will be on this machine, the progress, and the result.
 import { compact } from '../../../../collections.ts'
 import type { BackupDrillReport } from '../../../../drill/backup/report.ts'
 import type { EventSink } from '../../../../engine/events.ts'

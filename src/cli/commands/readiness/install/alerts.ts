@@ -41,7 +41,7 @@ export interface AlertScope {
   readonly limits: ReadinessLimits
   /** Whether the kdr that produces the metrics can reach the backup store. */
   readonly seesBackups: boolean
-  /** The failover pair (a primary and its standby) that the cluster belongs to, or null. */
+  /** The failover pair that the cluster belongs to, or null. */
   readonly pair: PairSettings | null
 }
 
@@ -282,8 +282,8 @@ const buildProtectAlerts = ({ cluster }: AlertScope): readonly AlertDefinition[]
 }
 
 /**
- * Builds the alerts for a cluster with a standby: on MirrorMaker's lag, and on the age of the bookmarks (the saved
- * positions of consumer groups). They also fire if the value is missing.
+ * Builds the alerts for a cluster with a standby: on MirrorMaker's lag, and on the age of the bookmarks. They also fire
+ * if the value is missing.
  */
 const buildPairAlerts = ({ pair }: AlertScope): readonly AlertDefinition[] => {
   if (pair === null) return []

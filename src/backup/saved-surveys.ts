@@ -124,7 +124,7 @@ const SURVEY_FILE_SUFFIX = '.json.gz'
 const toSurveyObjectName = (name: string): string => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`
 
 /** kdr keeps every survey this long, so that the last one before a failure still exists when the operator needs it. */
-export const KEEP_ALL_SURVEYS_MS = hours(48)
+const KEEP_ALL_SURVEYS_MS = hours(48)
 /** Until this age, kdr keeps the last survey of each day. */
 const KEEP_DAILY_MS = days(30)
 

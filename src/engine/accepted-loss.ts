@@ -12,7 +12,7 @@ const ACCEPT_LOSS_FLAG = '--accept-loss '
 export const formatAcceptLossFlag = (name: string): string => `${ACCEPT_LOSS_FLAG}${name.replace(/-(\d+)$/, ':$1')}`
 
 /** `orders:3` becomes `orders-3`. */
-export const parseAcceptedLoss = (value: string): string => value.replace(/:(\d+)$/, '-$1')
+const parseAcceptedLoss = (value: string): string => value.replace(/:(\d+)$/, '-$1')
 
 /**
  * Lists the partitions whose loss the operator accepts by answering yes to this question, such as `orders-3`, or `all`.

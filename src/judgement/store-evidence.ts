@@ -26,7 +26,7 @@ export interface ClusterReset {
   readonly isInPair: boolean
 }
 
-export interface TopicComparison {
+interface TopicComparison {
   /** How many backups and saved states of this cluster kdr has compared it with. */
   readonly compared: number
   /** A reset that no restore has undone and no operator has accepted. */

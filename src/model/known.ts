@@ -23,7 +23,7 @@ export type UnknownCode =
   | 'refused'
   | 'timeout'
 
-export interface KnownValue<T> {
+interface KnownValue<T> {
   readonly known: true
   readonly value: T
   readonly by: ValueSource

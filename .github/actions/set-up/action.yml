@@ -4,7 +4,7 @@ description: Installs Node, Java, the programs that the tests use, and the packa
 inputs:
   node:
     description: The version of Node. The default is the oldest one that kdr supports.
-    default: '20'
+    default: "20"
 
 runs:
   using: composite

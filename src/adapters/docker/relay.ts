@@ -16,7 +16,7 @@ export interface RelayTarget extends SocketAddress {
  * When one direction ends, the script ends the other. It waits for all its children, because a JVM as the container's
  * first process would leave them as zombies.
  */
-const BASH_RELAY_SCRIPT = `
+const RELAY_BASH_SCRIPT = `
 command -v cat > /dev/null || { echo 'its image has no cat'; exit 1; }
 exec 3<> "/dev/tcp/$1/$2" || { printf %s -; exit 1; }
 printf +
@@ -86,7 +86,7 @@ const awaitConnection = (socket: Duplex): Promise<Duplex> =>
 const startRelay = ({ docker, call }: DockerEngine, { container, host, port }: RelayTarget, signal: AbortSignal) =>
   call(`run sh in ${container.name}`, signal, async (abortSignal) => {
     const exec = await docker.getContainer(container.id).exec({
-      Cmd: ['sh', '-c', RELAY_SCRIPT, 'kdr', host, String(port), BASH_RELAY_SCRIPT],
+      Cmd: ['sh', '-c', RELAY_SCRIPT, 'kdr', host, String(port), RELAY_BASH_SCRIPT],
       AttachStdin: true,
       AttachStdout: true,
       AttachStderr: true,

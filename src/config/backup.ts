@@ -1,5 +1,5 @@
-// Resolves the `backup` settings of the configuration, and the location of the store, which is the folder or bucket
-// that holds the backups. A cluster's own settings override the general ones.
+// Resolves the `backup` settings of the configuration, and the location of the store. A cluster's own settings override
+// the general ones.
 import { omitUndefined } from '../collections.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { formatInstant, type Instant, type Millis, toInstantOrNull } from '../units.ts'

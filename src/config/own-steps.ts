@@ -23,9 +23,9 @@ export interface ConfiguredStep extends OwnStep {
    * The section that contains the step, or null for a top-level step, which applies to all clusters and failover pairs.
    */
   readonly owner: 'clusters' | 'pairs' | null
-  /** The scenarios (kinds of recovery) in which the step runs, or null for all. */
+  /** The scenarios in which the step runs, or null for all. */
   readonly scenarios: readonly string[] | null
-  /** Whether the step also runs on labs, which are the practice clusters that kdr starts. */
+  /** Whether the step also runs on labs. */
   readonly labs: boolean
 }
 

@@ -1,6 +1,5 @@
-// The schema and the defaults of the section `pairs` of the configuration file. A pair is a primary cluster and a
-// standby that MirrorMaker 2 copies it to. `fence` says how a failover keeps clients from writing to the idle cluster.
-// `bookmarks` are the positions of consumer groups that kdr saves for a failover.
+// The schema and the defaults of the section `pairs` of the configuration file. `fence` says how a failover keeps
+// clients from writing to the idle cluster.
 import * as v from 'valibot'
 import { compact } from '../collections.ts'
 import { DEFAULT_PAIR_SETTINGS, MIRROR_POLICIES, type MirrorControl, type PairSettings } from '../model/pair/pair.ts'

@@ -1,4 +1,4 @@
-// Runs a drill, which breaks a disposable cluster on purpose (the fault) and checks that kdr recovers it:
+// Runs a drill:
 //
 // 1. Wait until the cluster is healthy.
 // 2. Begin to write a ledger: records with unique ids, whose acknowledgements the drill remembers.
@@ -6,8 +6,7 @@
 // 4. Diagnose, and recover with the same steps as in an incident.
 // 5. Read the ledger back, and count the acknowledged records that are missing.
 //
-// Only disposable clusters have a `FaultInjector`, so a drill cannot break any other cluster. A survey is one reading
-// of the cluster's state. A verdict is the name of the failure that a diagnosis finds, or `healthy`.
+// Only disposable clusters have a `FaultInjector`, so a drill cannot break any other cluster.
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'

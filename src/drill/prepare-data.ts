@@ -1,5 +1,5 @@
 // Prepares the drills for `kdr recover topic` and `kdr recover offsets`, which destroy a topic or the offsets of a
-// group on purpose (the fault).
+// group on purpose.
 //
 // The topic is the drill's ledger, whose acknowledged records must all survive. A consumer group commits offsets at its
 // middle, and both are backed up. After the fault, one more backup is made, as a schedule would do in a real incident.

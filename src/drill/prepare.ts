@@ -1,5 +1,5 @@
-// Prepares a cluster for a drill, before the drill breaks it on purpose (the fault). It creates what the recovery will
-// need: schemas and their export for a Schema Registry drill, or backups for a drill of a complete loss.
+// Prepares a cluster for a drill, before the drill breaks it on purpose. It creates what the recovery will need:
+// schemas and their export for a Schema Registry drill, or backups for a drill of a complete loss.
 //
 // The ledger is the topic to which a drill writes records, to check later that none is lost.
 import { createBackup } from '../backup/create/create-backup.ts'

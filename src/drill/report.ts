@@ -1,6 +1,5 @@
-// Builds and stores the report of a drill. A drill breaks a disposable cluster on purpose (the fault), and lets kdr
-// diagnose and recover it. Meanwhile it writes records to a test topic (the ledger). It passes if the diagnosis and the
-// outcome are the expected ones, and no acknowledged record is lost unless that loss was accepted.
+// Builds and stores the report of a drill. A drill writes records to a test topic (the ledger). It passes if the
+// diagnosis and the outcome are the expected ones, and no acknowledged record is lost unless that loss was accepted.
 
 import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
 import { compact } from '../collections.ts'
@@ -81,7 +80,7 @@ interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
  * named no number. The key `all` stands for every partition.
  */
 const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> => {
-  // A gate is the question before a change, and its `challenge` is the text that had to be typed.
+  // A gate's `challenge` is the text that had to be typed.
   const getAcceptedCount = (name: string, { challenge }: Gate) =>
     name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null
   return new Map(

@@ -1,5 +1,5 @@
-// Compares a backup with the lab (a temporary cluster) into which a drill has restored it. For each partition, kdr
-// reads the backup and the lab side by side, and checks three things:
+// Compares a backup with the lab into which a drill has restored it. For each partition, kdr reads the backup and the
+// lab side by side, and checks three things:
 // 1. Both have the same records in the same order, with the same key, value, headers and timestamp.
 // 2. Each record has its original offset. This is skipped where compaction or transactions have left holes in the
 //    offsets, because a restore then assigns new ones.

@@ -1,5 +1,4 @@
-// Estimates the disk space for restoring a backup into a lab, which is the temporary one-broker cluster of a drill.
-// Also checks that this machine has that space.
+// Estimates the disk space for restoring a backup into a lab. Also checks that this machine has that space.
 import type { PartitionSpaceNeed } from '../../backup/restore/disk-space.ts'
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'

@@ -1,5 +1,4 @@
-// Reduces a real backup to what a drill restores into its lab (a temporary cluster with one broker): topics, records
-// and the offsets of groups.
+// Reduces a real backup to what a drill restores into its lab: topics, records and the offsets of groups.
 //
 // ACLs and quotas are left out, because they could lock kdr out of the lab or slow it down. The settings of topics are
 // replaced too. The lab might reject them, and their retention and compaction would delete records before kdr has

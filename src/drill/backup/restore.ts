@@ -1,5 +1,5 @@
-// The two main parts of a backup drill: restoring a real backup into a lab (a temporary cluster) with the steps of `kdr
-// backup restore`, and comparing the lab with the backup.
+// The two main parts of a backup drill: restoring a real backup into a lab with the steps of `kdr backup restore`, and
+// comparing the lab with the backup.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreArchive, type RestoreOptions } from '../../backup/restore/options.ts'
 import { createDrillApprover } from '../../engine/approval.ts'
 import type { RunDeps, RunResult } from '../../engine/interaction.ts'

@@ -1,5 +1,4 @@
-// Runs a failover drill on a disposable pair, which is a primary cluster and a standby that MirrorMaker 2 (the mirror)
-// copies it to:
+// Runs a failover drill on a disposable pair:
 //
 // 1. Create topics, make a backup, and start producers and two consumer groups on the primary. The live group keeps up,
 //    and the idle group reads only now and then.
@@ -160,10 +159,7 @@ class PairDrill {
     })
   }
 
-  /**
-   * Starts saving bookmarks (the positions of consumer groups) in the background, as `kdr protect` does. Resolves once
-   * they have been saved twice.
-   */
+  /** Starts saving bookmarks in the background, as `kdr protect` does. Resolves once they have been saved twice. */
   async #saveBookmarks(): Promise<void> {
     const { ports, write } = this.#request
     const signal = createSharedSignal(this.#request.signal, this.#bookmarks.signal)

@@ -1,8 +1,6 @@
 // Scores a failover drill, which moves clients from a primary cluster to its standby and back. The score rests on the
 // ledger, which lists every record that the drill has sent, and on what the drill has read from both clusters. What kdr
 // itself has reported during the failover is checked against these, and never trusted. This file does no I/O.
-//
-// A stranded record is one that the primary acknowledged, but that had not reached the standby at the failover.
 import { compact, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { PairReport } from '../../steps/pair/switch.ts'

@@ -51,8 +51,8 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): Messa
 }
 
 /**
- * Diagnoses a survey, which is one reading of the cluster's state. Returns the command that the diagnosis advises,
- * whether that is this run's own command, and any repair that a person must make.
+ * Diagnoses a survey. Returns the command that the diagnosis advises, whether that is this run's own command, and any
+ * repair that a person must make.
  */
 const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
   const { next, instead: manualRepair, verdict } = diagnose(now)

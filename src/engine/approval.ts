@@ -1,11 +1,8 @@
-// Gets the permission for a step that changes something. A guard is a check that can refuse the step, and a gate is the
-// question that the operator, or a flag, must answer. `approveStep` proceeds in this order:
+// Gets the permission for a step that changes something. `approveStep` proceeds in this order:
 //
-// 1. Run the guards on a fresh survey (one reading of the cluster's state). A refusal stops the step, unless the
-//    operator has forced that guard.
+// 1. Run the guards on a fresh survey. A refusal stops the step, unless the operator has forced that guard.
 // 2. Show the preview, and ask at the gate.
-// 3. Let the step find its target (what it will work on) again, and run the guards again, because time has passed
-//    during the question.
+// 3. Let the step find its target again, and run the guards again, because time has passed during the question.
 // 4. If the target or the possible loss has changed, start over. An approval is valid only for the facts that it was
 //    given for.
 import { compact, joinTruncated, omitUndefined, unique } from '../collections.ts'
@@ -133,8 +130,8 @@ export const toRefusalFailure = (refusal: GuardRefusal): StepFailure =>
 const maxEffect = (a: Effect, b: Effect): Effect => (EFFECTS.indexOf(a) >= EFFECTS.indexOf(b) ? a : b)
 
 /**
- * Returns the step's effect, which is its class of risk, for this target. The step itself or a forced guard can raise
- * the effect, but never lower it.
+ * Returns the step's effect for this target. The step itself or a forced guard can raise the effect, but never lower
+ * it.
  */
 export const computeStepEffect = (
   step: WriteStep<unknown>,
@@ -214,7 +211,7 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
     ...omitUndefined({ loss, routine }),
   }
 
-  // A restart or a change needs only a yes. For anything riskier, the operator must type a text (the challenge).
+  // A restart or a change needs only a yes. For anything riskier, the operator must type a challenge.
   if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', ...details }
   if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
   const lossDetails = omitUndefined({

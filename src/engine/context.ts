@@ -3,11 +3,7 @@
 // `past`. This file also samples the health of the cluster for the report.
 //
 // The file uses these terms:
-// - A survey is one reading of the cluster's state. Its aspects are the parts that can be read separately.
-// - The world of a step is the set of interfaces through which it reaches the cluster.
-// - A step's target is the plain data that says what the step will work on.
 // - A step's key is its id, followed by the item if the step is inside a loop: `restart-broker[2]`.
-// - A decision is a result that one step finds and later steps read.
 // - A proof is a step that verifies that the recovery has worked.
 
 import { createHash, type Hash } from 'node:crypto'

@@ -1,9 +1,7 @@
 // Defines the events of a run, which form one stream. The journal stores the durable ones, renderers show all of them,
 // and every report is derived from them. `docs/reference/json.md` documents what scripts may rely on.
 //
-// A gate is the question that kdr asks before a change. A guard is a safety check that can refuse a change. A step's
-// target is the plain data that says what the step will work on. Fields that "an older kdr does not write" are missing
-// from the journals of earlier releases.
+// Fields that "an older kdr does not write" are missing from the journals of earlier releases.
 
 import type { Advice, AdviceRecord } from '../model/advice.ts'
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
@@ -249,7 +247,7 @@ type DurableEntry<Word> =
     })
   /**
    * A loss is journalled as soon as it is found, because the next start of a broker may overwrite the proof. The entry
-   * replaces the last one with the same `witness`, which is the source of the finding.
+   * replaces the last one with the same `witness`.
    */
   | { readonly type: 'loss.found'; readonly loss: LossFinding }
   /** The logs on the disks, read outside a decision. The loss of the incident is measured against them too. */

@@ -1,8 +1,5 @@
 // An incident consists of all recoveries of one cluster until kdr sees that cluster healthy. This file finds the
 // earlier runs of an incident in their journals, and collects what all of them have found out about the loss.
-//
-// A survey is one reading of the cluster's state. A finding is what one source, such as the disks or a backup, shows
-// about lost records. Its doubts are reasons why more records may be lost than were counted.
 import {
   buildLossFinding,
   decideLoss,
@@ -173,9 +170,9 @@ export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>
   )
 
 /**
- * Opens the log through which steps read and record the baselines and losses of the incident. A baseline is the state
- * before a change, against which the loss is measured. `own` is the current run's journal from before this resume. The
- * results of its steps are not listed as baselines, because the engine hands them back to those steps directly.
+ * Opens the log through which steps read and record the baselines and losses of the incident. `own` is the current
+ * run's journal from before this resume. The results of its steps are not listed as baselines, because the engine hands
+ * them back to those steps directly.
  */
 export const openIncidentLog = (
   journal: Journal,

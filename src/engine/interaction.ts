@@ -1,9 +1,6 @@
 // Defines the interfaces between a run and its operator: questions, failures, interrupts and results. The CLI
 // implements them with a terminal or with flags, and the engine does not know which. This file also lists the
 // dependencies that a real run and a rehearsal (a dry run, which changes nothing) need.
-//
-// A gate is the question that kdr asks before a change. A guard is a safety check that can refuse a change. A survey is
-// one reading of the cluster's state.
 
 import type { ExitName } from '../errors.ts'
 import type { AdviceRecord } from '../model/advice.ts'

@@ -1,8 +1,6 @@
 // Converts the targets of steps and the options of a run to JSON for the journal, and back. Bigints are encoded, so
 // that offsets and zxids survive a crash. For a resume, this file also detects fields that a journalled value lacks,
 // and restores redacted options.
-//
-// A step's target is the plain data that says what the step will work on.
 import { isPlainObject } from '../collections.ts'
 import { isAdvice, type Message, spellCommands } from '../model/advice.ts'
 import { toCanonicalJson } from '../model/formats/checksum.ts'

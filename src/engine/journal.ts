@@ -3,8 +3,6 @@
 // of the run from these lines. The hash chain makes edits visible, but does not prevent them.
 //
 // The file has three parts: the checks of the fields of each line, the redaction of secrets, and the reader and writer.
-//
-// A step's target is the plain data that says what the step will work on.
 import { createHash } from 'node:crypto'
 import { isPlainObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'

@@ -1,9 +1,8 @@
 // Executes the steps of a real run. Every risky action goes through this file. A step that changes something passes
 // these stages:
 //
-// 1. Resolve: the step finds its target (what it will work on) in a survey (one reading of the cluster's state), or has
-//    nothing to do.
-// 2. Approve: the safety checks (guards) run, the operator is asked, and the guards run again (approval.ts).
+// 1. Resolve: the step finds its target in a survey, or has nothing to do.
+// 2. Approve: the guards run, the operator is asked, and the guards run again (approval.ts).
 // 3. Intent: the journal records what is about to happen.
 // 4. Act: the step makes its change.
 // 5. Settle: kdr waits until a survey shows the result, and journals it (wait.ts).
@@ -130,8 +129,8 @@ const surveyIfNeeded = async (
 }
 
 /**
- * Calls `read`, which uses the results of earlier steps (decisions) to choose a branch or list the items of a loop. If
- * a decision from an older kdr's journal turns out to be unreadable, its step runs again and `read` is retried.
+ * Calls `read`, which uses the decisions of earlier steps to choose a branch or list the items of a loop. If a decision
+ * from an older kdr's journal turns out to be unreadable, its step runs again and `read` is retried.
  */
 const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>): Promise<T> => {
   for (;;) {
@@ -274,7 +273,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
   }
 
   if (settled !== undefined || context.open.has(key)) registerUndo(context, step)
-  // Give the step back what its action returned in an earlier process (its receipt), unless it may have to run again.
+  // Give the step back its receipt from an earlier process, unless it may have to run again.
   if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)
     step.receipt.value ??= context.past.steps.get(key)?.receipt
   // A closed step is never repeated, because clients may have written since.

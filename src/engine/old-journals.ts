@@ -1,7 +1,6 @@
-// Reads the journals of older releases. Those lack three things as data: the final judgement of the run (its verdict),
-// the list of what it did not bring back (its shortfalls), and its advice. This file derives them from the journalled
-// sentences, and is the only one that may decide by the text of a sentence. Its patterns describe stored files, so they
-// must not follow changes of today's wording.
+// Reads the journals of older releases. Those lack three things as data: the run's verdict, its shortfalls, and its
+// advice. This file derives them from the journalled sentences, and is the only one that may decide by the text of a
+// sentence. Its patterns describe stored files, so they must not follow changes of today's wording.
 
 import { compact, isPlainObject } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
@@ -14,7 +13,7 @@ import type { RunEvent } from './events.ts'
 
 type EventOf<T extends RunEvent['type']> = Extract<RunEvent, { readonly type: T }>
 
-/** Returns the data that a step journalled as its result (its target), or an empty object if there is none. */
+/** Returns the target that a step journalled, or an empty object if there is none. */
 const findTarget = (lines: readonly RunEvent[], step: string): Readonly<Record<string, unknown>> => {
   const line = lines.findLast((each) => each.type === 'step.settled' && each.step === step)
   return line?.type === 'step.settled' && isPlainObject(line.target) ? line.target : {}

@@ -1,6 +1,5 @@
-// Defines the numbered steps of a runbook, which is a recovery, a restore, a failover or a verification. An operator
-// follows a short list whose numbers never change: "step 4 of 7". Each numbered step consists of tasks, which are what
-// the engine runs, asks about and journals (`Step` in step.ts).
+// Defines the numbered steps of a runbook. An operator follows a short list whose numbers never change: "step 4 of 7".
+// Each numbered step consists of tasks, which are what the engine runs, asks about and journals (`Step` in step.ts).
 //
 // 1. A runbook declares its list with `defineNumberedSteps`. The list does not depend on the cluster or on an option.
 // 2. `arrangeTasks` puts the tasks of one run into the order of the list, and gives each the number of its step.

@@ -3,7 +3,7 @@
 //
 // 1. At the first question, also after a resume, kdr makes a dry run of the run's steps, called a rehearsal
 //    (rehearsal.ts). The rehearsal skips the steps that are finished, and reuses the branches that the run has chosen
-//    and its decisions, which are the results that later steps read.
+//    and its decisions.
 // 2. The changes that the rehearsal would ask about become the plan.
 // 3. While each question is the next change of the plan, kdr keeps the plan. Otherwise it rehearses again, and shows
 //    the new plan if that differs.

@@ -2,10 +2,10 @@
 // list the coming changes at a terminal, and as a check before an unattended run. The code here gets no interface that
 // can write, so it cannot act.
 //
-// 1. Take one survey, which is a reading of the live cluster's state.
-// 2. Let each step find its work in that survey, run its safety checks (guards), and show its preview and its question.
-//    The action or the wait is withheld: it is shown, but not carried out.
-// 3. Continue with the survey that the step expects after its success, which is called the projected survey.
+// 1. Take one survey of the live cluster.
+// 2. Let each step find its work in that survey, run its guards, and show its preview and its question. The action or
+//    the wait is withheld: it is shown, but not carried out.
+// 3. Continue with the projected survey, which the step expects after its success.
 // 4. After a refusal, remember the first problem and go on, so that the operator sees the rest too.
 import { omitUndefined } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'

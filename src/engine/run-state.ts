@@ -91,7 +91,7 @@ const createRunStateDraft = () => ({
   gapAt: null as RunState['gapAt'],
   lossAccepted: new Set<string>(),
   lossSeconds: undefined as RunState['lossSeconds'],
-  /** The last question (gate) that kdr has asked before a change. */
+  /** The last gate that kdr has opened. */
   asked: null as Gate | null,
   /** The step that has blocked the current process. */
   blockedAt: null as string | null,

@@ -1,9 +1,8 @@
 // Resumes a run that another version of kdr began. Steps are matched by their ids: new steps run, and removed ones are
 // skipped. Journalled decisions are restored, and are taken again if the current steps cannot read them.
 //
-// A decision is a result that one step finds and later steps read. An intent is the journal entry that announces a
-// change before it is made. It is open as long as the journal has no result for it. A step's key is its id, followed by
-// the item if the step is inside a loop.
+// An intent is open as long as the journal has no result for it. A step's key is its id, followed by the item if the
+// step is inside a loop.
 import { isPlainObject } from '../collections.ts'
 import { advise, joinAdvice, kdr } from '../model/advice.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'

@@ -1,6 +1,6 @@
-// Exports what is needed to write a step, and a runbook, which is a list of steps. A step says what it works on, what
-// it would do, and how to tell that it worked. The engine adds the questions, the journal, the lock, the deadlines and
-// the resume. No step knows whether it is in a real run or a dry run.
+// Exports what is needed to write a step, and a runbook. A step says what it works on, what it would do, and how to
+// tell that it worked. The engine adds the questions, the journal, the lock, the deadlines and the resume. No step
+// knows whether it is in a real run or a dry run.
 //
 // Other modules import from here. The definitions are in the folder step: begin with kinds.ts.
 // biome-ignore-all lint/performance/noBarrelFile: nearly every module with a step needs several of those files

@@ -85,8 +85,8 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
   }
 }
 
-// The verification and the canary (kdr's test with real records) get extra time, because the brokers of a large cluster
-// stay busy for longer after a recovery.
+// The verification and the canary get extra time, because the brokers of a large cluster stay busy for longer after a
+// recovery.
 
 const EXTRA_MS_PER_1000_PARTITIONS = seconds(3)
 /**

@@ -1,9 +1,8 @@
-// Decides how a run has ended: what it proved, what it did not bring back (its shortfalls), and what was lost compared
-// with the objectives. This happens once, before the journal gets its last line.
+// Decides how a run has ended: what it proved, its shortfalls, and what was lost compared with the objectives. This
+// happens once, before the journal gets its last line.
 //
 // The objectives are the recovery time (RTO) and the acceptable loss (RPO). A loss is measured in records, or as the
-// period whose records are lost. A doubt is a reason why more may be lost than kdr has counted. A survey is one reading
-// of the cluster's state.
+// period whose records are lost.
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'

@@ -1,7 +1,7 @@
 // Waits until a step has worked. All steps share this wait:
 //
-// 1. Take a survey, which is one reading of the cluster's state, and pass it to the step's `done`. Between two full
-//    surveys kdr may take partial ones, which cost little in a large cluster. Only a full survey ends a wait.
+// 1. Take a survey, and pass it to the step's `done`. Between two full surveys kdr may take partial ones, which cost
+//    little in a large cluster. Only a full survey ends a wait.
 // 2. Show the progress, with an estimate of the remaining time.
 // 3. Repeat until the step is done, until waiting cannot help, or until the deadline (see timeouts.ts). After a timeout
 //    the work may still go on, and the message says so.

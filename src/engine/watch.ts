@@ -2,8 +2,7 @@
 //
 // 1. A part of a runbook declares a `watch`, which is a detector of failures. It applies to every step inside that
 //    part.
-// 2. The watch judges each survey (one reading of the cluster's state) that the step takes, and names a failure with a
-//    grace period.
+// 2. The watch judges each survey that the step takes, and names a failure with a grace period.
 // 3. The step ends once kdr has seen the failure for that long. Short gaps do not restart the period.
 //
 // Two kinds of steps are not watched: those that only decide something for later steps, and those that stop or delete
@@ -42,8 +41,8 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
     timeFailure(now, failure !== null) >= (failure?.grace ?? Number.POSITIVE_INFINITY)
   const isProof = step.proves !== undefined
 
-  // Two kinds of steps have no wait in which the failure would show: the test with real records (the canary), and a
-  // verification that cannot begin. For these, look for the failure before the step starts.
+  // Two kinds of steps have no wait in which the failure would show: the canary, and a verification that cannot begin.
+  // For these, look for the failure before the step starts.
   const resolve: Step['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
     if (isProof && !('unknown' in resolution)) return resolution
@@ -71,7 +70,7 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
   }
 
   if (step.waitsFor === 'canary') return { ...step, resolve }
-  // A step without aspects (the parts of a survey to read) takes no survey in which a failure could show.
+  // A step without aspects takes no survey in which a failure could show.
   if (step.aspects.length === 0 || step.onDecided !== undefined || isDestructiveEffect(step.effect)) return step
   return { ...step, ...(isProof && { resolve }), aspects: unique([...step.aspects, ...watch.listAspects(step)]), done }
 }

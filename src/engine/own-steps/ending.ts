@@ -1,8 +1,6 @@
 // Finishes a team's own steps at the end of a run: runs those that are placed after the run, and reports every one that
 // is not done. For example, if one step has silenced the alerts and the step that enables them again has not run, the
 // operator must learn that.
-//
-// Own steps are commands, HTTP requests or manual instructions that a team adds to a run in its configuration.
 import { compact, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, asNext, kdr } from '../../model/advice.ts'

@@ -1,6 +1,5 @@
-// Inserts a team's own steps into a runbook, which is the list of kdr's steps for a recovery, a restore or a failover.
-// Own steps are commands, HTTP requests or manual instructions from the configuration. Each is placed before or after
-// its anchor, which is the whole run, a phase or one of kdr's steps. ./runner.ts runs them.
+// Inserts a team's own steps into a runbook. Each is placed before or after its anchor, which is the whole run, a phase
+// or one of kdr's steps. ./runner.ts runs them.
 import { compact, omitUndefined, pick } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import {

@@ -1,7 +1,6 @@
-// Runs a team's own steps, which are commands, HTTP requests or manual instructions from the configuration. For each
-// step, kdr does this:
+// Runs a team's own steps. For each step, kdr does this:
 //
-// 1. Ask for approval (the question is called a gate).
+// 1. Ask for approval.
 // 2. Write the intent to run the step to the journal.
 // 3. Run the command or send the request. For a manual step, the operator's answer says that it is done.
 // 4. Journal the result.

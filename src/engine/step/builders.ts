@@ -1,8 +1,5 @@
 // Holds the functions that make a step of each kind. They fill in the defaults, and erase the type of the step's
 // target, so that different steps fit into one list.
-//
-// A step's target is the plain data that says what the step will work on. A survey is one reading of the cluster's
-// state.
 
 import { isAdvice, type Message } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'

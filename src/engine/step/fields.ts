@@ -1,13 +1,5 @@
 // Defines the fields of steps, grouped by purpose, and the step as the engine reads it. kinds.ts says which groups each
-// kind of step has. `T` is the type of the step's target: the plain data that says what the step will work on.
-//
-// The comments use these terms:
-// - A survey is one reading of the cluster's state, and its aspects are the parts that can be read separately, such as
-//   the brokers or the logs.
-// - The world of a step is the set of interfaces through which it reaches the cluster.
-// - A guard is a safety check that can refuse a step, and a gate is the question before a change.
-// - An intent is the journal entry that announces a change before it is made.
-// - A decision is a result that one step finds and later steps read.
+// kind of step has. `T` is the type of the step's target.
 
 import type { Message } from '../../model/advice.ts'
 import type { Evidence } from '../../model/evidence.ts'
@@ -83,7 +75,7 @@ export interface StepWait<T> {
   readonly awaitsIsr?: true
   /**
    * What the step waits for: a started broker to rejoin, the replicas of the broker that the run recovers, the Schema
-   * Registry, or kdr's test records (the canary). A `FailureWatch` reads this to choose which failures end the wait.
+   * Registry, or the canary. A `FailureWatch` reads this to choose which failures end the wait.
    */
   readonly waitsFor?: 'rejoin' | 'own-replicas' | 'registry' | 'canary' | undefined
 }

@@ -1,8 +1,7 @@
 // Defines what the author of a step writes, for each kind of step. builders.ts has the function that makes each kind,
 // and fields.ts explains the fields.
 //
-// `T` is the type of the step's target, which is the data that says what the step will work on. A survey is one reading
-// of the cluster's state.
+// `T` is the type of the step's target.
 
 import type { Message } from '../../model/advice.ts'
 import type { OwnStep } from '../../model/own-steps.ts'

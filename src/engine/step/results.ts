@@ -1,7 +1,4 @@
 // Defines what the functions of a step return: its target, the refusals of its guards, its preview and its progress.
-//
-// A step's target is the plain data that says what the step will work on. A guard is a safety check that can refuse a
-// change. A survey is one reading of the cluster's state.
 import type { Message } from '../../model/advice.ts'
 import type { GuardId } from '../../model/guards.ts'
 import type { LogEnds } from '../../model/loss.ts'

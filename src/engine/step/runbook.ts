@@ -1,8 +1,5 @@
 // Defines a runbook, which is the list of steps that the engine runs, and the parts that arrange its steps: phases
 // (named groups), loops (`forEach`) and choices between branches.
-//
-// A survey is one reading of the cluster's state, and its aspects are the parts that can be read separately, such as
-// the brokers or the logs. A decision is a result that one step finds and later steps read.
 
 import type { Fact } from '../../model/facts.ts'
 import type { LogEnds } from '../../model/loss.ts'

@@ -1,6 +1,5 @@
-// Plans the restore's fence, and judges whether it works. The fence is a set of DENY ACLs that keeps clients out of
-// topics and groups while kdr restores them. Beside each DENY, kdr creates a "marker": a second ACL by which any later
-// run knows that the DENY belongs to kdr and may be removed.
+// Plans the restore's fence, and judges whether it works. Beside each DENY, kdr creates a "marker": a second ACL by
+// which any later run knows that the DENY belongs to kdr and may be removed.
 //
 // In Kafka's authorizers, a DENY overrides every ALLOW, and only super users are exempt. The brokers do not reveal
 // `super.users`, so kdr cannot know in advance which clients get through.

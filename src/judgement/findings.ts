@@ -1,5 +1,5 @@
 // The types and builders for the results of kdr's judgements: evidence for and against a diagnosis, the results of
-// health checks, and the refusals of guards. A guard is a safety check that runs right before kdr changes something.
+// health checks, and the refusals of guards.
 import { joinTruncated, joinTruncatedBy, omitUndefined } from '../collections.ts'
 import type { GuardRefusal } from '../engine/step.ts'
 import { advise, joinAdviceTruncated, type Message } from '../model/advice.ts'

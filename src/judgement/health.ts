@@ -1,6 +1,6 @@
-// The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary, which is a round trip of
-// test records. Each check is a pure function of a survey, one reading of the cluster's state. A check passes only if
-// it has really examined something. If kdr could not read what a check needs, the result is UNKNOWN and never PASS.
+// The health checks of a cluster: brokers, disks, nodes, quorum, partitions and the canary. Each check is a pure
+// function of a survey. A check passes only if it has really examined something. If kdr could not read what a check
+// needs, the result is UNKNOWN and never PASS.
 import { nameBrokers } from '../model/broker-names.ts'
 import { type Capability, findLack } from '../model/capabilities.ts'
 import { toEvidence } from '../model/evidence.ts'
@@ -387,7 +387,7 @@ const checkLeaderBalance = ({ partitions }: Survey, { thresholds }: HealthCriter
   )
 }
 
-/** Checks that the canary's records came back. The canary is a round trip of test records through the brokers. */
+/** Checks that the canary's records came back. */
 const checkCanary = ({ canary: result }: Survey): SourcedOutcome => {
   if (!result.known) return unreadableCheck(result)
   const { sent, received, lost, problem, ledBy } = result.value

@@ -2,14 +2,12 @@
 // setting to change. kdr refuses them before the failover blocks any writes, and `kdr readiness` names them in advance.
 // docs/reference/mirrors.md has the same table.
 //
-// This file uses these terms:
+// In this file:
 // - The mirror that a rule examines copies from its source cluster to its target. The forward mirror copies from the
 //   primary to the standby, and the reverse mirror copies back.
-// - The "write block" keeps applications from writing to a cluster. The messages call it the fence. It works by ACLs
-//   (`acl`), by setting max.message.bytes to 0 (`size`, in the messages "the fence size"), or by stopping the clients.
-// - To "seed" a mirror is to set the offsets from which it starts to copy. These offsets are its "seeds".
-// - "Replayed" records are those that the mirror had not copied before a failover, and that a failback appends to the
-//   standby.
+// - The messages call the write block the fence. It works by ACLs (`acl`), by setting max.message.bytes to 0 (`size`,
+//   in the messages "the fence size"), or by stopping the clients.
+// - The "seeds" of a mirror are the offsets from which it starts to copy.
 import { type Known, valueOrSafeChoice } from '../model/known.ts'
 import { type MirrorSettings, PRODUCER_SERVERS_KEY, REPLAYED_HEADER } from '../model/pair/mirror.ts'
 import type { MirrorControl, WriteBlock } from '../model/pair/pair.ts'

@@ -1,14 +1,11 @@
 // Answers questions about a failover or failback between a pair of mirrored clusters: how far the move has come, which
 // topics it covers, and which cluster accepts writes.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster to the "target". The source is
-//   the primary in a failover, and the standby in a failback.
-// - `now` is a survey (one reading of the state) of the target, and `now.pair.source` is that of the source. A `side`
-//   is either survey. `from` and `to` have the names of the source and the target.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back.
-// - The pair's "record" is the state of the two clusters, which kdr stores in the topic `__kdr_pair` on both.
-// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
+// In this file:
+// - The source is the primary in a failover, and the standby in a failback.
+// - `now` is a survey of the target, and `now.pair.source` is that of the source. A `side` is either survey. `from` and
+//   `to` have the names of the source and the target.
+// - Messages and the configuration call the write block the fence.
 import { unique } from '../collections.ts'
 import { type AclBinding, type GroupContents, type TopicContents, toAclKey } from '../model/contents.ts'
 import { valueOrSafeChoice } from '../model/known.ts'

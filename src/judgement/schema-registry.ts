@@ -1,6 +1,6 @@
 // Judges a Schema Registry: whether Kafka gives it what it needs, which instances need a restart, and where each schema
-// still exists. The input is a survey, which is one reading of the cluster's state. The registry serves reads from
-// memory, so an answer proves neither that it has a leader nor that its topic works.
+// still exists. The input is a survey. The registry serves reads from memory, so an answer proves neither that it has a
+// leader nor that its topic works.
 //
 // `stored` are the schemas in the registry's topic, and `held` are those in an instance's memory. A "manifest" is an
 // exported list of schemas.

@@ -66,8 +66,7 @@ export const listLogDirSizes = (broker: SurveyedBroker | undefined): readonly Di
       }))
     : []
 
-// The rest of this file reads what the log of a node says about damaged files. A "signal" is a line of that log that
-// kdr has recognised.
+// The rest of this file reads what the log of a node says about damaged files.
 
 const ALL_DIRS_FAILED_PATTERN = /all log dirs in .{0,400} have failed/
 /** Matches a file that Kafka could not open, which it otherwise reports in the same words as a damaged one. */

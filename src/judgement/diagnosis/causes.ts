@@ -1,5 +1,5 @@
-// Lists why nodes do not serve, for `kdr diagnose`. A node is a broker, controller or ZooKeeper server. The causes come
-// from the same functions that a recovery uses, so the operator sees in advance what the recovery would find.
+// Lists why nodes do not serve, for `kdr diagnose`. The causes come from the same functions that a recovery uses, so
+// the operator sees in advance what the recovery would find.
 import { compact, groupBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'

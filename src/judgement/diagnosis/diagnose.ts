@@ -1,5 +1,5 @@
-// Diagnoses a cluster from a survey, which is one reading of the cluster's state. It evaluates the rules of table.ts in
-// order. A rule "holds" if it finds its kind of failure.
+// Diagnoses a cluster from a survey. It evaluates the rules of table.ts in order. A rule "holds" if it finds its kind
+// of failure.
 //
 // 1. The first rule that holds gives the verdict.
 // 2. An earlier rule that cannot be decided gives `unknown` instead, and names what could not be read.

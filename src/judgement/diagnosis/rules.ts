@@ -1,6 +1,6 @@
-// The types and shared helpers of the diagnosis rules. A rule looks for one kind of failure in a survey, which is one
-// reading of the cluster's state. It answers yes (the rule "holds"), no, or not known. Each recovery scenario has its
-// own rules, and `table.ts` puts them in order. The end of this file has helpers for the rules about dead brokers.
+// The types and shared helpers of the diagnosis rules. A rule looks for one kind of failure in a survey. It answers yes
+// (the rule "holds"), no, or not known. Each recovery scenario has its own rules, and `table.ts` puts them in order.
+// The end of this file has helpers for the rules about dead brokers.
 
 import { groupBy } from '../../collections.ts'
 import { advise, asNext, type Message } from '../../model/advice.ts'

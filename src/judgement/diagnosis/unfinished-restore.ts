@@ -1,7 +1,6 @@
 // The diagnosis rule for a restore that has begun and not ended. It needs no journal of that restore, because the signs
-// are in the cluster itself: the DENY ACLs that keep clients out (the "fence"), and the temporary settings that mark a
-// topic as being loaded. The rule offers choices instead of one command, because the same signs may be mere leftovers
-// in a cluster that is in use again.
+// are in the cluster itself: the fence, and the temporary settings that mark a topic as being loaded. The rule offers
+// choices instead of one command, because the same signs may be mere leftovers in a cluster that is in use again.
 import { compact } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'

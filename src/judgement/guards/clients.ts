@@ -1,6 +1,6 @@
-// The guard (a safety check before a change) that keeps a restore from starting while clients use its topics. A
-// consumer would read a topic while kdr loads it, and so process old records a second time. A producer's records would
-// be deleted with the topic, or be mixed in with those of the backup.
+// The guard that keeps a restore from starting while clients use its topics. A consumer would read a topic while kdr
+// loads it, and so process old records a second time. A producer's records would be deleted with the topic, or be mixed
+// in with those of the backup.
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import type { RunningGroup } from '../../model/contents.ts'

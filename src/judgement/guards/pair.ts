@@ -1,18 +1,11 @@
-// The guards of a failover and a failback between a pair of mirrored clusters. A guard is a safety check that runs
-// right before a change. Together they ensure that clients can write to one cluster only, and that no consumer group
-// skips a record.
+// The guards of a failover and a failback between a pair of mirrored clusters. Together they ensure that clients can
+// write to one cluster only, and that no consumer group skips a record.
 //
-// This file uses these terms:
-// - A "move" is a failover or a failback. It takes the clients from the "source" cluster (`from`) to the "target"
-//   (`to`). The source is the primary in a failover, and the standby in a failback.
-// - `now` is a survey (one reading of the state) of the target, and `getPair(now).source` is that of the source.
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. The
-//   "reverse" mirror is whichever of them copies from the standby to the primary.
-// - The pair's "record" is the state that kdr keeps in the topic `__kdr_pair`, such as which cluster is active.
-// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
-// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
-//   "replays" them, which means that it appends them to the standby.
+// In this file:
+// - The source is the primary in a failover, and the standby in a failback.
+// - `now` is a survey of the target, and `getPair(now).source` is that of the source.
+// - The "reverse" mirror is the one that copies from the standby to the primary.
+// - Messages and the configuration call the write block the fence.
 // - A "dedicated" mirror is a MirrorMaker 2 process of its own, outside a Kafka Connect cluster.
 // - A refusal with `lacksData`, such as one from `buildUnknownRefusal`, may pass when the guard is checked again.
 import { compact, unique } from '../../collections.ts'

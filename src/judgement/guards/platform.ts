@@ -1,5 +1,4 @@
-// The guards that ask the platform before kdr stops or starts a node. A guard is a safety check that runs right before
-// a change. Users know these guards by their ids:
+// The guards that ask the platform before kdr stops or starts a node. Users know these guards by their ids:
 // - OWNER: no other tool manages the node.
 // - PDB: its PodDisruptionBudget allows the stop.
 // - RETURN: the platform can start it again.

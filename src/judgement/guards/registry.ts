@@ -1,6 +1,6 @@
-// The guards of a Schema Registry recovery. A guard is a safety check that runs right before a change. These prevent a
-// restart that deletes the last working copy of the schemas, and a restore over existing schemas. The operator cannot
-// overrule them. The "manifest" is the exported list of schemas that the recovery restores from.
+// The guards of a Schema Registry recovery. These prevent a restart that deletes the last working copy of the schemas,
+// and a restore over existing schemas. The operator cannot overrule them. The "manifest" is the exported list of
+// schemas that the recovery restores from.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { isKnownFalse, isKnownTrue } from '../../model/known.ts'

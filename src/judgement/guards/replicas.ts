@@ -1,5 +1,5 @@
-// The guard (a safety check before a change) that refuses to start a broker if Kafka would then delete acknowledged
-// records. That can happen in two ways:
+// The guard that refuses to start a broker if Kafka would then delete acknowledged records. That can happen in two
+// ways:
 // - The broker lacks the records and becomes leader. The followers then truncate their logs to match it.
 // - The broker has the records, but a running leader lacks them. The broker then truncates its own log.
 //

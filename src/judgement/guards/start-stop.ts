@@ -1,6 +1,5 @@
-// Lists the guards that run before a broker or a node of the quorum stops or starts. A guard is a safety check that
-// returns a refusal or null. The guards that protect the quorum are defined here too; the others come from
-// partitions.ts and platform.ts.
+// Lists the guards that run before a broker or a node of the quorum stops or starts. The guards that protect the quorum
+// are defined here too; the others come from partitions.ts and platform.ts.
 //
 // A stop is dangerous because it takes replicas and votes away. A start is dangerous because a broker that lacks
 // records may become leader. A guard also refuses if it lacks information.

@@ -1,5 +1,5 @@
-// The guard (a safety check before a change) that checks that the applications which kdr has stopped are still stopped.
-// A person or a tool such as Argo CD may have started them again, and kdr cannot see whether such a tool is paused.
+// The guard that checks that the applications which kdr has stopped are still stopped. A person or a tool such as Argo
+// CD may have started them again, and kdr cannot see whether such a tool is paused.
 import { unique } from '../../collections.ts'
 import type { Guard } from '../../engine/step.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'

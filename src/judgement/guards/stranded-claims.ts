@@ -1,7 +1,6 @@
-// The guard (a safety check before a change) that runs before kdr replaces a volume claim whose Kubernetes node is gone
-// (a "stranded" claim). A missing Kubernetes node is no proof of loss, because the disk may come back. So the guard
-// refuses unless everything on that disk is also on nodes that serve. Users know it as G2, like all guards against
-// empty disks, and cannot overrule it.
+// The guard that runs before kdr replaces a volume claim whose Kubernetes node is gone (a "stranded" claim). A missing
+// Kubernetes node is no proof of loss, because the disk may come back. So the guard refuses unless everything on that
+// disk is also on nodes that serve. Users know it as G2, like all guards against empty disks, and cannot overrule it.
 
 import type { Guard } from '../../engine/step.ts'
 import { advise, kdr } from '../../model/advice.ts'

@@ -1,10 +1,9 @@
 // Works out what a whole cluster has lost, for `kdr assess`. It compares the cluster with a "baseline", which is an
-// earlier state: a saved survey (a stored reading of the cluster), a backup or another cluster. It judges every
-// partition of the baseline (see partition.ts), adds up the losses, finds when the lost records were written, and
-// checks the offsets of the consumer groups.
+// earlier state: a saved survey, a backup or another cluster. It judges every partition of the baseline (see
+// partition.ts), adds up the losses, finds when the lost records were written, and checks the offsets of the consumer
+// groups.
 //
-// A partition's `cut` is the offset at which the records from before the loss end. A "doubt" is a reason why more may
-// be lost than kdr has counted.
+// A partition's `cut` is the offset at which the records from before the loss end.
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { classifyOffset } from '../../model/group-progress.ts'

@@ -10,8 +10,7 @@
 // 5. Committed records beyond the longest log are "missing": no disk has them.
 //
 // In a copy, `epoch` is the latest leader epoch that it knows, `written` is the epoch of its last record, and
-// `machineSince` is when its machine last booted. `now` is the survey, which is the latest reading of the cluster's
-// state.
+// `machineSince` is when its machine last booted.
 import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
 import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'

@@ -6,7 +6,7 @@
 // 2. Take the offset at which the log ended before, and subtract the offset at which the same leader epoch ends now.
 //    Comparing within one epoch keeps new records from hiding a loss.
 // 3. Add the records that already were on no disk, and those that a tiered log has lost at its start.
-// 4. Note a "doubt", a reason why more may be lost, wherever the evidence is incomplete.
+// 4. Note a doubt wherever the evidence is incomplete.
 import { compact, unique } from '../../collections.ts'
 import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'

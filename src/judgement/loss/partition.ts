@@ -1,5 +1,5 @@
-// Judges what happened to the earlier records of one partition, for `kdr assess`. It uses the "baseline", which is an
-// earlier state of the cluster, the current state, and the reports of any restores in between.
+// Judges what happened to the earlier records of one partition, for `kdr assess`. It uses the baseline, the current
+// state, and the reports of any restores in between.
 //
 // Normally the loss is a difference of offsets. That does not work for a recreated topic, whose log starts over. There
 // kdr uses the report of the restore that filled the topic, or else the timestamps of the records.

@@ -1,7 +1,6 @@
-// Detects whether a follower receives any records from a leader, by watching a series of surveys (readings of the
-// cluster's state). A "link" is the connection over which one follower fetches from one leader. A single replica that
-// stands still does not prove that its link is broken: a fetcher serves its partitions in turn, and a throttled
-// follower pauses.
+// Detects whether a follower receives any records from a leader, by watching a series of surveys. A "link" is the
+// connection over which one follower fetches from one leader. A single replica that stands still does not prove that
+// its link is broken: a fetcher serves its partitions in turn, and a throttled follower pauses.
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'

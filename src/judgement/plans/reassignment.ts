@@ -1,5 +1,5 @@
 // Plans the moves of replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
-// The input is a survey, which is one reading of the cluster's state.
+// The input is a survey.
 import { compact } from '../../collections.ts'
 import { listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownTrue, known, valueOrSafeChoice } from '../../model/known.ts'

@@ -1,8 +1,8 @@
 // Explains why a replica on a running broker does not catch up, or is not compacted. Such a finding is a "stall".
 //
-// `explainLaggingReplicas` finds the causes in one survey, which is one reading of the cluster's state. When a recovery
-// waits for replicas to catch up, it polls surveys and passes them to `createStallDetector`, which finds the replicas
-// that stand still. replica-repairs.ts plans the repairs. The end of this file plans the removal of throttles.
+// `explainLaggingReplicas` finds the causes in one survey. When a recovery waits for replicas to catch up, it polls
+// surveys and passes them to `createStallDetector`, which finds the replicas that stand still. replica-repairs.ts plans
+// the repairs. The end of this file plans the removal of throttles.
 //
 // A "copy" is the log of a partition on one broker. A "link" is the connection over which one follower fetches from one
 // leader.

@@ -1,7 +1,6 @@
 // Judges the partitions that have no leader: which brokers could lead them, why those brokers are missing, and what an
 // unclean election would lose. kdr permits such an election only if every broker of the last known ISR has provably
-// lost its disk, or was given up by the operator with `--gone`. `now` is the survey, which is the latest reading of the
-// cluster's state.
+// lost its disk, or was given up by the operator with `--gone`.
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {

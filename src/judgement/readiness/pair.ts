@@ -2,10 +2,9 @@
 // lack in a failover, and settings of the mirror that do harm. They always judge the mirror from the active cluster
 // (`source`) to the idle one (`target`), whichever of the two kdr is connected to.
 //
-// A "bookmark" is the position of a consumer group that `kdr protect` saves for a failover. The pair's `record` is the
-// state that kdr keeps about past and running failovers; its `movingTo` is set while one runs. `mirror` is the mirror
-// from `source` to `target`, and `opposite` is the one in the other direction. `at` is the time at which kdr read these
-// facts.
+// The pair's `record` is the state that kdr keeps about past and running failovers; its `movingTo` is set while one
+// runs. `mirror` is the mirror from `source` to `target`, and `opposite` is the one in the other direction. `at` is the
+// time at which kdr read these facts.
 import { compact, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'

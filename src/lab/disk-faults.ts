@@ -1,5 +1,4 @@
-// Breaks the disks of a lab's nodes: fills a disk, empties it, or damages its files. A lab is a disposable Kafka
-// cluster for drills and tests, and a fault is a way to break it on purpose.
+// Breaks the disks of a lab's nodes: fills a disk, empties it, or damages its files.
 //
 // kdr never fills the machine's own disk. It fills a small tmpfs that it mounts over the broker's data directory, which
 // needs root on Linux.

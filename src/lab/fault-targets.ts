@@ -1,6 +1,5 @@
 // Holds what the faults share on every platform: the interface of the actions that a platform supplies, the choice of
-// the brokers to break, and the wait until a fault has taken effect. A lab is a disposable Kafka cluster for drills and
-// tests, and a fault is a way to break it on purpose.
+// the brokers to break, and the wait until a fault has taken effect.
 import { connect } from 'node:net'
 import { openKafka } from '../adapters/kafka/open-kafka.ts'
 import { pollUntilTrue } from '../adapters/system/clock.ts'

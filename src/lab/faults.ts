@@ -1,6 +1,5 @@
 // Implements the actions with which kdr breaks a lab of local processes, such as killing, freezing or wiping a node.
-// docker/faults.ts does the same for containers, and inject-fault.ts combines the actions into faults. A lab is a
-// disposable Kafka cluster for drills and tests, and a fault is a way to break it on purpose.
+// docker/faults.ts does the same for containers, and inject-fault.ts combines the actions into faults.
 import { rmdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { openLocalShell } from '../adapters/log-dir/data-files.ts'

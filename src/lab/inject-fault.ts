@@ -1,6 +1,6 @@
 // Causes the faults of src/ports/faults.ts by combining the actions that a platform supplies, such as kill, wipe and
 // start. This includes the faults that take several steps: the loss of the ISR, damage to `_schemas`, and stuck
-// partitions. A lab is a disposable Kafka cluster for drills and tests, and a fault is a way to break it on purpose.
+// partitions.
 import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
 import { createCanaryTopic, deleteCanaryTopic } from '../adapters/kafka/admin/topics.ts'

@@ -1,5 +1,5 @@
-// Says where kdr is installed. Labs (kdr's disposable test clusters) use files that are shipped beside the code:
-// deployments, the scripts that build images, and kdr's own registry and application.
+// Says where kdr is installed. Labs use files that are shipped beside the code: deployments, the scripts that build
+// images, and kdr's own registry and application.
 import { join } from 'node:path'
 
 /**

@@ -1,5 +1,5 @@
 // Finds or fetches what a lab needs to run Kafka on this machine: Java, Maven, Kafka's jars, and a class archive for
-// faster starts. A lab is a disposable Kafka cluster that kdr starts for drills and tests.
+// faster starts.
 import { createHash } from 'node:crypto'
 import {
   existsSync,

@@ -1,6 +1,6 @@
-// Finds labs and reads their status. A lab is a disposable Kafka cluster that kdr starts for drills and tests. It is
-// stored as a folder below the root of all labs (`home`), with a state file `lab.json` that describes its processes or
-// its Docker project. Every other command accepts a lab's name as a cluster name.
+// Finds labs and reads their status. A lab is stored as a folder below the root of all labs (`home`), with a state file
+// `lab.json` that describes its processes or its Docker project. Every other command accepts a lab's name as a cluster
+// name.
 import { existsSync, readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { listProcessNodes } from '../adapters/process/nodes.ts'

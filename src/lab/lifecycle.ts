@@ -1,6 +1,5 @@
-// Starts and removes labs, which are disposable Kafka clusters for drills and tests. Labs of processes are handled
-// here, labs in Docker in docker/. After any failure or interruption of a start, kdr stops everything that it has
-// started and removes the folder.
+// Starts and removes labs. Labs of processes are handled here, labs in Docker in docker/. After any failure or
+// interruption of a start, kdr stops everything that it has started and removes the folder.
 import { randomUUID } from 'node:crypto'
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'

@@ -1,7 +1,6 @@
 // Plans a lab of local processes, without touching anything: its nodes, their properties and their start commands. A
-// lab is a disposable Kafka cluster that kdr starts for drills and tests. Its profile (versions.ts) defines the
-// brokers. The quorum has three ZooKeeper servers or three separate controllers, so that it survives the loss of two
-// brokers. All nodes listen on 127.0.0.1 only.
+// lab's profile (versions.ts) defines the brokers. The quorum has three ZooKeeper servers or three separate
+// controllers, so that it survives the loss of two brokers. All nodes listen on 127.0.0.1 only.
 import { join } from 'node:path'
 import type { ProcessNode, ProcessState } from '../adapters/process/state-file.ts'
 import { getMyidPath } from '../adapters/process/volumes.ts'

@@ -1,6 +1,5 @@
-// Checks whether the servers of a lab are up: brokers, ZooKeeper, registries and applications. A lab is a disposable
-// Kafka cluster that kdr starts for drills and tests. Each server is asked directly, with a minimal client that shares
-// no code with the rest of kdr.
+// Checks whether the servers of a lab are up: brokers, ZooKeeper, registries and applications. Each server is asked
+// directly, with a minimal client that shares no code with the rest of kdr.
 import { get } from 'node:http'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { connect as connectTls } from 'node:tls'

@@ -1,6 +1,5 @@
 // Causes the faults that change a broker's process or settings, such as an expired certificate or a lack of file
-// descriptors. They need the broker's files and process id, so they work only in a lab of local processes. A lab is a
-// disposable Kafka cluster for drills and tests, and a fault is a way to break it on purpose.
+// descriptors. They need the broker's files and process id, so they work only in a lab of local processes.
 import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { readNodeProcess } from '../adapters/process/control.ts'

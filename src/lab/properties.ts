@@ -1,6 +1,5 @@
-// Builds the properties of a lab's brokers, controllers and ZooKeeper servers. A lab is a disposable Kafka cluster that
-// kdr starts for drills and tests. Its nodes behave like real ones, except that they listen only on loopback, their
-// sessions last 6 s, and no topic is created automatically.
+// Builds the properties of a lab's brokers, controllers and ZooKeeper servers. A lab's nodes behave like real ones,
+// except that they listen only on loopback, their sessions last 6 s, and no topic is created automatically.
 //
 // A node's number is the one in its name, such as 1 for kafka1. Its Kafka id may differ: controller ctl1 has the id
 // 101.

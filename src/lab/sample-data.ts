@@ -1,6 +1,5 @@
-// Writes sample data to a new lab, so that a drill has something to lose. A lab is a disposable Kafka cluster that kdr
-// starts for drills and tests. Every lab gets records. One with a standby or with the `messy` profile, which imitates
-// an old production cluster, also gets a consumer group.
+// Writes sample data to a new lab, so that a drill has something to lose. Every lab gets records. One with a standby or
+// with the `messy` profile, which imitates an old production cluster, also gets a consumer group.
 import { KdrError } from '../errors.ts'
 import { LAB_SAMPLE_TOPIC, type LabProfile } from '../model/lab.ts'
 import { withLabKafka } from './fault-targets.ts'

@@ -1,6 +1,5 @@
 // Keeps two kdr processes that set up labs at the same time apart: each claims the folder of its lab and a block of
-// ports. This file also cleans up after a setup that has failed. A lab is a disposable Kafka cluster that kdr starts
-// for drills and tests.
+// ports. This file also cleans up after a setup that has failed.
 import {
   existsSync,
   mkdirSync,

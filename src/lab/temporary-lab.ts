@@ -1,5 +1,5 @@
-// Runs a temporary lab, which is a disposable broker into which a drill restores a real backup. It holds real records,
-// so it must not outlive the kdr that started it.
+// Runs a temporary lab of one broker, into which a drill restores a real backup. It holds real records, so it must not
+// outlive the kdr that started it.
 //
 // Each one has a hidden folder among the labs, so that no other command takes it for a cluster. Three things remove it:
 // 1. kdr itself, also after a failure or a first Ctrl-C.

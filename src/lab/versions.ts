@@ -1,5 +1,5 @@
 // Lists what a lab can run: the Kafka versions, the classes of their tools, and the profiles, which say how the cluster
-// is built. A lab is a disposable Kafka cluster that kdr starts for drills and tests.
+// is built.
 import type { LabProfile, LabVersion } from '../model/lab.ts'
 import { MIB } from '../units.ts'
 

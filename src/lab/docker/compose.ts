@@ -1,5 +1,5 @@
 // Checks and runs what every lab in Docker needs for its start: a Docker engine, Docker Compose, and a free project
-// name. A lab is a disposable Kafka cluster that kdr starts for drills and tests.
+// name.
 import { buildComposeEnv, findComposeCommand } from '../../adapters/docker/compose.ts'
 import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'

@@ -1,6 +1,5 @@
 // Implements the actions with which kdr breaks a lab in Docker, such as killing, pausing or wiping a container.
-// ../inject-fault.ts combines them into faults. A lab is a disposable Kafka cluster for drills and tests, and a fault
-// is a way to break it on purpose.
+// ../inject-fault.ts combines them into faults.
 import type Docker from 'dockerode'
 import {
   type DockerContainer,

@@ -1,5 +1,4 @@
-// Chooses the images of a lab in Docker. A lab is a disposable Kafka cluster that kdr starts for drills and tests. kdr
-// takes the first of these that exists:
+// Chooses the images of a lab in Docker. kdr takes the first of these that exists:
 //
 // 1. The image that an environment variable names.
 // 2. Confluent's image, if the engine already has it.

@@ -1,6 +1,5 @@
 // Reads and writes `lab.json` of a lab in Docker, which names its compose project, its engine and its compose file. It
-// holds no container ids, because kdr finds containers by compose's labels. A lab is a disposable Kafka cluster that
-// kdr starts for drills and tests.
+// holds no container ids, because kdr finds containers by compose's labels.
 import { readFileSync, statSync } from 'node:fs'
 import * as v from 'valibot'
 import type { DockerEndpoint } from '../../adapters/docker/endpoint.ts'

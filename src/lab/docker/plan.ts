@@ -1,6 +1,5 @@
-// Plans a lab in Docker, without touching anything. A lab is a disposable Kafka cluster that kdr starts for drills and
-// tests. It consists of the compose file that kdr ships, and an override that makes it small enough for two cores and
-// lets it notice a lost broker within seconds.
+// Plans a lab in Docker, without touching anything. The lab consists of the compose file that kdr ships, and an
+// override that makes it small enough for two cores and lets it notice a lost broker within seconds.
 import { LAB_APPLICATION_TOPIC, LAB_SERVICES, type LabService } from '../../model/lab.ts'
 import { LAB_NODE_NUMBERS } from '../properties.ts'
 import type { KafkaRelease } from '../versions.ts'

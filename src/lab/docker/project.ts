@@ -1,6 +1,6 @@
-// Lists the nodes and resources of a Docker lab's compose project, and removes the project. A lab is a disposable Kafka
-// cluster that kdr starts for drills and tests. kdr removes only containers, networks and volumes with the project's
-// label. It asks the engine directly, so this works without compose and without the compose file.
+// Lists the nodes and resources of a Docker lab's compose project, and removes the project. kdr removes only
+// containers, networks and volumes with the project's label. It asks the engine directly, so this works without compose
+// and without the compose file.
 import { rmSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { COMPOSE_PROJECT_LABEL } from '../../adapters/docker/containers.ts'

@@ -1,6 +1,5 @@
-// Starts a lab with a standby in Docker. A lab with a standby consists of two disposable clusters, a primary (`a`) and
-// a standby (`b`), with MirrorMaker 2 (the mirror) between them. Each side is a compose project with its brokers and
-// the mirror that writes to them. Both use the primary's network.
+// Starts a lab with a standby in Docker. The primary is `a`, and the standby is `b`. Each side is a compose project
+// with its brokers and the mirror that writes to them. Both use the primary's network.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { waitForComposeServices } from '../../adapters/docker/control.ts'

@@ -1,6 +1,6 @@
-// Starts a lab, which is a disposable Kafka cluster for drills and tests, in Docker. It is the compose file that kdr
-// ships, made small, as a project of its own. The quorum starts first, then the brokers, then the services. After any
-// failure or interruption, kdr removes the containers, networks and volumes of that project.
+// Starts a lab in Docker. It is the compose file that kdr ships, made small, as a project of its own. The quorum starts
+// first, then the brokers, then the services. After any failure or interruption, kdr removes the containers, networks
+// and volumes of that project.
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parse } from 'yaml'

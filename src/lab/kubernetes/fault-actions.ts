@@ -1,5 +1,5 @@
 // Kills, stops and wipes the pods of a disposable Kafka cluster on Kubernetes, and scales its workloads back up
-// afterwards. faults.ts says which of these actions each fault (a way to break the cluster on purpose) uses.
+// afterwards. faults.ts says which of these actions each fault uses.
 import type { V1DeleteOptions, V1Deployment, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
 import { execInPodRaw } from '../../adapters/kubernetes/network/exec.ts'

@@ -1,7 +1,6 @@
-// Builds the environment and the commands of the containers of a lab with a standby, for Docker and Kubernetes. A lab
-// with a standby consists of two disposable clusters, a primary (`a`) and a standby (`b`), with MirrorMaker 2 (the
-// mirror) between them. The containers have the same settings as a lab of processes, and run in Confluent's, Apache's
-// or kdr's own image of Kafka.
+// Builds the environment and the commands of the containers of a lab with a standby, for Docker and Kubernetes. The
+// primary is `a`, and the standby is `b`. The containers have the same settings as a lab of processes, and run in
+// Confluent's, Apache's or kdr's own image of Kafka.
 import { addLoginListener, buildBrokerProperties, type LabProperties, renderLabProperties } from '../properties.ts'
 import { buildPairProfile, type KafkaRelease } from '../versions.ts'
 import { type LabMirrorInput, MIRROR_MAIN_CLASSES } from './mirror-settings.ts'

@@ -1,6 +1,5 @@
-// Causes the faults of a failover drill, such as the loss of the primary or of the mirror. A lab with a standby
-// consists of two disposable clusters, a primary (`a`) and a standby (`b`), with MirrorMaker 2 (the mirror) between
-// them.
+// Causes the faults of a failover drill, such as the loss of the primary or of the mirror. The primary is `a`, and the
+// standby is `b`.
 import { systemClock } from '../../adapters/system/clock.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { LAB_MIRROR, type LabPair, type LabStandbyOptions } from '../../model/lab.ts'

@@ -1,6 +1,5 @@
-// Builds the settings of MirrorMaker 2 for a lab with a standby, in both directions, dedicated or on Kafka Connect. A
-// lab with a standby consists of two disposable clusters, a primary (`a`) and a standby (`b`), with MirrorMaker 2 (the
-// mirror) between them.
+// Builds the settings of MirrorMaker 2 for a lab with a standby, in both directions, dedicated or on Kafka Connect. The
+// primary is `a`, and the standby is `b`.
 import { LAB_MIRROR, type LabStandbyOptions } from '../../model/lab.ts'
 import type { LabProperties } from '../properties.ts'
 

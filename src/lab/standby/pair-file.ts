@@ -1,6 +1,5 @@
-// Reads `pair.json`, which ties the two labs of a failover drill together. A lab with a standby consists of two
-// disposable clusters, a primary (`a`) and a standby (`b`), with MirrorMaker 2 (the mirror) between them. Each is a lab
-// with its own folder, and both folders have the same `pair.json`.
+// Reads `pair.json`, which ties the two labs of a failover drill together. The primary is `a`, and the standby is `b`.
+// Each is a lab with its own folder, and both folders have the same `pair.json`.
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import * as v from 'valibot'

@@ -1,6 +1,6 @@
 // Finishes the setup of a lab with a standby once its brokers serve: grants the applications their permissions on the
-// primary, creates the mirror's connectors, and waits until the mirror copies. A lab with a standby consists of two
-// disposable clusters, a primary (`a`) and a standby (`b`), with MirrorMaker 2 (the mirror) between them.
+// primary, creates the mirror's connectors, and waits until the mirror copies. The primary is `a`, and the standby is
+// `b`.
 import { existsSync } from 'node:fs'
 import { sendHttpRequest } from '../../adapters/http/client.ts'
 import { KdrError, usageError } from '../../errors.ts'

@@ -46,10 +46,7 @@ export interface ClusterCapabilities {
   readonly lacking: Readonly<Partial<Record<Capability, string>>>
 }
 
-/**
- * The part of a survey (a reading of the cluster's state) that this file uses. The field is missing if kdr did not ask
- * for it.
- */
+/** The part of a survey that this file uses. The field is missing if kdr did not ask for it. */
 interface WithCapabilities {
   readonly capabilities?: Known<ClusterCapabilities>
 }

@@ -1,8 +1,6 @@
 // The contents of a cluster, as far as a restore needs them: topics with their settings and offsets, ACLs, quotas and
 // consumer groups. They are plain text and sets, so that a step can compare what exists with what it expects.
 //
-// A `Known` value is either a value with its source, or the reason why kdr could not read it.
-//
 // A "load" is the phase of a restore in which it writes the records. Meanwhile a topic has temporary settings, so that
 // it neither expires nor compacts them.
 import { days, type Millis } from '../units.ts'

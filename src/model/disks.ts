@@ -2,7 +2,7 @@
 // reads about the replicas on them. `by` always names the source of a value.
 //
 // A disk is `intact` if it has the node's data, `blank` if it is there but has none, and `gone` if it is proven to be
-// missing. A `Known` value is either a value with its source, or the reason why kdr could not read it.
+// missing.
 import { GIB, type Instant } from '../units.ts'
 import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOrSafeChoice } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'

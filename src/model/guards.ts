@@ -1,8 +1,7 @@
 // Lists the guards, which are the checks that refuse a dangerous step. Each has a name that people read and type, and
 // an id for journals and JSON that never changes. The checks themselves are in src/judgement/guards.
 //
-// The guards from `right-pair` on belong to a "move", which is a failover or a failback between the two sides of a
-// pair: a primary cluster and the standby that a mirror copies it to. docs/architecture.md explains their words.
+// The guards from `right-pair` on belong to a move. docs/architecture.md explains their words.
 
 interface GuardDescription {
   /** The name that people read and type. */

@@ -2,8 +2,7 @@
 // Kubernetes, Docker, a set of hosts or local processes. This file covers a node's state as the platform knows it, its
 // configuration, and its place in a StatefulSet.
 //
-// A `Known` value is either a value with its source, or the reason why kdr could not read it. An operator in this file
-// is a Kubernetes operator, such as Strimzi.
+// An operator in this file is a Kubernetes operator, such as Strimzi.
 
 import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'

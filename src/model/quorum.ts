@@ -1,6 +1,5 @@
 // Describes what kdr has read about a cluster's metadata quorum: the controllers of KRaft, or a ZooKeeper ensemble with
-// the answer of each server. A `Known` value is either a value with its source, or the reason why kdr could not read
-// it.
+// the answer of each server.
 import { type Millis, seconds } from '../units.ts'
 import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOrSafeChoice } from './known.ts'
 import { type ClusterNode, findCommonSetting } from './node.ts'

@@ -194,7 +194,7 @@ export interface OpenTransaction {
 interface RestoreSigns {
   /** The topics that a restore has marked as being loaded, among those whose settings kdr could read. */
   readonly loading: readonly string[]
-  /** The topics and groups that the restore's fence (its DENY ACLs) closes to clients. */
+  /** The topics and groups that the restore's fence closes to clients. */
   readonly fenced: Known<{ readonly topics: readonly string[]; readonly groups: readonly string[] }>
 }
 
@@ -297,7 +297,7 @@ export interface MirrorView extends Omit<MirrorStatus, 'connectors'> {
 
 /**
  * The state of a "move": a failover or failback that takes the clients of a pair `from` one cluster (the source) `to`
- * the other (the target). A pair is a primary cluster and the standby that MirrorMaker copies it to.
+ * the other (the target).
  */
 export interface PairView {
   readonly settings: PairSettings

@@ -1,5 +1,5 @@
 // Lists the faults, which are the ways in which kdr can break a cluster on purpose, and defines the interface that
-// causes them. Faults are only for labs, which are disposable clusters for drills and tests.
+// causes them. Faults are only for labs.
 
 import type { ErrorCode } from '../error-codes.ts'
 import { KdrError } from '../errors.ts'

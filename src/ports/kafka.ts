@@ -240,10 +240,7 @@ export interface KafkaReader {
   transactions(signal: AbortSignal): Promise<readonly TransactionState[]>
   /** Tells whether it is proven that no ACL hides a transaction from the result of `transactions`. */
   readonly mayDescribeAllTransactions?: (signal: AbortSignal) => Promise<boolean>
-  /**
-   * Lists the ACLs that show that a restore is keeping clients out of its topics with DENY ACLs (its "fence"). The list
-   * is empty if the cluster has no ACLs.
-   */
+  /** Lists the ACLs that mark a restore's fence. The list is empty if the cluster has no ACLs. */
   readonly fenceMarkers?: (signal: AbortSignal) => Promise<Known<readonly AclBinding[]>>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** ListGroups from this broker (`host:port`), without a retry. */

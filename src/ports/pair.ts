@@ -1,6 +1,5 @@
-// Bundles the interfaces to the two clusters of a pair, which is a primary cluster and the standby that MirrorMaker 2
-// (the mirror) copies it to. If the mirror runs on Kafka Connect, kdr controls it through `connectors`. A dedicated
-// MirrorMaker is controlled through the platform and through its own topics.
+// Bundles the interfaces to the two clusters of a pair. If the mirror runs on Kafka Connect, kdr controls it through
+// `connectors`. A dedicated MirrorMaker is controlled through the platform and through its own topics.
 import type { MirrorControl, PairMember, PairSettings } from '../model/pair/pair.ts'
 import type { ConnectorReader } from './services.ts'
 import type { ReadPorts } from './world.ts'

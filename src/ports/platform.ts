@@ -2,8 +2,7 @@
 // simulation. `PlatformReader` reads, and `PlatformWriter` changes things. Every connection to a node goes through
 // `dial`. Freeing disk space and rebuilding a cluster are optional parts.
 //
-// An incarnation is one start of a node, such as one pod or one process. A survey is one reading of the cluster's
-// state.
+// An incarnation is one start of a node, such as one pod or one process.
 
 import type { Duplex } from 'node:stream'
 import type { KdrError } from '../errors.ts'

@@ -1,9 +1,6 @@
 // Defines the world, which is everything that a step may use to reach the cluster. It consists of ports, which are the
 // interfaces that the adapters implement. The ports are split into a read half and a write half. Only a step's `act`
 // gets the write half, so a step that writes too early does not compile. A dry run has no write half at all.
-//
-// A survey is one reading of the cluster's state, and its aspects are the parts that can be read separately, such as
-// the brokers or the logs.
 import type { KdrError } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
@@ -68,10 +65,7 @@ export interface ProgressUpdate {
   readonly activity?: string
 }
 
-/**
- * Hands facts about a loss from one run to the next, through their journals. An incident consists of all runs for one
- * failure. A baseline is the state of the logs before a change, against which a loss is measured.
- */
+/** Hands facts about a loss from one run to the next, through their journals. */
 export interface IncidentLog {
   /**
    * Lists the baselines that earlier runs and processes have journalled: the results of these `steps` in other runs,

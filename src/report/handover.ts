@@ -1,9 +1,8 @@
 // Builds the handover of a run, which tells the next shift what happened, how things stand, what is under way, what
 // comes next, and what not to do.
 //
-// The handover is built from the run's journal, which records each of its events, and from a survey, which is a current
-// reading of the cluster's state. In the journal, an "intent" announces a change before it is made, a step has
-// "settled" when it has its result, and a "gate" is the question before a change.
+// The handover is built from the run's journal and from a current survey. In the journal, an "intent" announces a
+// change before it is made, and a step has "settled" when it has its result.
 
 import { compact } from '../collections.ts'
 import type { RunActor } from '../engine/events.ts'

@@ -1,6 +1,5 @@
-// Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. The
-// journal is the file in which a run records each of its events. A damaged journal is reported as unreadable, and kdr
-// never guesses from it.
+// Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
+// journal is reported as unreadable, and kdr never guesses from it.
 import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
 import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'

@@ -1,5 +1,5 @@
 // Holds what every reader of a run's journal needs: selecting lines, the names of steps and users, times as text, and
-// the result of the run. The journal is the file in which a run records each of its events.
+// the result of the run.
 //
 // A line's `seq` is its index in the journal. A step has "settled" when the journal has its result. A step's `key` is
 // its id, followed in a loop by its item in brackets. A "page" is a message that calls people.

@@ -1,7 +1,5 @@
 // Reads the numbered steps of a run from its journal: the list, the step that the run is at, and the time of each.
 // The journal of an older kdr has no numbers, and gives no steps.
-//
-// A task is a single check or change, and each numbered step that the operator sees consists of one or more tasks.
 import type { JournalLine } from '../engine/journal.ts'
 import { findStepPosition, type StepPosition } from '../engine/outline.ts'
 import { isLineType, secondsBetween } from './journal-summary.ts'

@@ -1,8 +1,6 @@
 // Keeps a small record about each restore for later commands: how fast it loaded, and on which topics it left retention
 // suspended. A record is derived from the run's journal. A copy in the backup store, without the names of topics,
 // serves machines that lack the journal.
-//
-// Retention is "suspended" on a topic if the restore has turned it off, because the old records would expire at once.
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../backup/format/json.ts'
 import { countLoadWorkers, MIN_TRIAL_BYTES } from '../backup/restore/forecast.ts'

@@ -1,7 +1,5 @@
 // Reads the course of a run from its journal: the cause of the failure, the timeline, the decisions, and where the time
-// went. The journal is the file in which a run records each of its events. An intent is the journal entry that
-// announces a change before it is made. A step has settled when the journal has its result. A gate is the
-// question before a change.
+// went. A step has settled when the journal has its result.
 
 import { omitUndefined } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'

@@ -1,10 +1,7 @@
 // Lists the numbered steps of the three ways to move clients between a primary cluster and its standby: an unplanned
-// failover, a planned failover, and a failback. failover.ts builds their tasks, which are the single checks and
-// changes.
+// failover, a planned failover, and a failback. failover.ts builds their tasks.
 //
-// The clients move from the source cluster to the target. The mirror is the MirrorMaker 2 between them. To fence a
-// cluster means to block writes to it, and to drain it means to wait until the mirror has copied its last records.
-// Stranded records are those on the old primary that never reached the standby.
+// The clients move from the source cluster to the target. To fence a cluster means to block writes to it.
 import { defineNumberedSteps, type Tasks } from '../engine/outline.ts'
 import type { PairRunKind } from '../model/pair/pair.ts'
 import { LOOK, VERIFY } from './phases.ts'

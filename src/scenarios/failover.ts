@@ -1,20 +1,13 @@
-// Builds the runbooks (lists of steps) that move clients between a primary cluster and its standby: an unplanned
-// failover, a planned one, and the failback. They work on a pair of clusters, so `kdr recover` does not offer them.
-// failover-steps.ts lists their numbered steps, and this file builds the tasks, which are the single checks and
-// changes.
+// Builds the runbooks that move clients between a primary cluster and its standby: an unplanned failover, a planned
+// one, and the failback. They work on a pair of clusters, so `kdr recover` does not offer them. failover-steps.ts lists
+// their numbered steps, and this file builds the tasks.
 //
-// This file uses these terms:
-// - A "move" is any of the three. It takes the clients from the "source" cluster to the "target".
-// - The `incoming` mirror (MirrorMaker 2) copies from the source to the target. The `outgoing` mirror copies back. In a
-//   failback the source is the standby, so the incoming mirror is then the reverse mirror, from standby to primary.
-// - The "write block" keeps applications from writing to a cluster. Messages and the configuration call it the fence.
-// - The "cut" is the end offset of each partition on the target at the moment when the mirror had stopped.
-// - The "switch" is the moment at which the target becomes the active cluster. `beforeSwitch` makes a task do nothing
-//   after that moment. `asPartOfMove` does the same, and also records on the clusters that the move has begun.
-// - "Stranded" records are those on the primary that had not reached the standby at an unplanned failover. A failback
-//   "replays" them, which means that it appends them to the standby.
-// - To "seed" a mirror is to set the offsets from which it starts to copy.
-// - A "guard" is a safety check that can refuse a task just before it acts.
+// In this file:
+// - In a failback the source is the standby, so the incoming mirror is then the reverse mirror, from standby to
+//   primary.
+// - Messages and the configuration call the write block the fence.
+// - `beforeSwitch` makes a task do nothing after the switch. `asPartOfMove` does the same, and also records on the
+//   clusters that the move has begun.
 import { pick } from '../collections.ts'
 import { arrangeTasks, toOutline } from '../engine/outline.ts'
 import { type Decision, type Guard, isWriteStep, type Runbook, type Step } from '../engine/step.ts'

@@ -1,4 +1,4 @@
-// Lists all scenarios. A scenario is one kind of disaster with its recovery. A new one needs a folder and a line here.
+// Lists all scenarios. A new one needs a folder and a line here.
 import { completeLossScenario } from './complete-loss/index.ts'
 import { diskFullScenario } from './disk-full/index.ts'
 import { multiBrokerScenario } from './multi-broker/index.ts'

@@ -1,6 +1,5 @@
 // Chooses the baseline for `kdr assess`: the earlier state with which the cluster is compared to find lost records.
-// That is the last backup or saved survey (a file with the cluster's offsets) from before the loss, because later ones
-// no longer show the lost records.
+// That is the last backup or saved survey from before the loss, because later ones no longer show the lost records.
 //
 // 1. The journals say which runs have recovered the cluster, and which topics they restored.
 // 2. The start of the latest recovery is the cutoff (`computeBaselineCutoff`).

@@ -314,8 +314,8 @@ const decideExit = (end: RecoveryEnd, attempts: readonly RecoveryAttempt[]): Exi
 }
 
 /**
- * Returns the loss over all runs of the loop. Each run reports the total loss of its incident, which is one failure
- * with all its runs. So only the last run of each incident counts, and the incidents are added up.
+ * Returns the loss over all runs of the loop. Each run reports the total loss of its incident. So only the last run of
+ * each incident counts, and the incidents are added up.
  */
 const findLoss = (attempts: readonly RecoveryAttempt[]): Loss | null => {
   const verdicts = attempts.flatMap((each) => findRunEnd(each)?.verdict ?? [])

@@ -1,16 +1,11 @@
-// Builds the list of steps (the runbook) of `kdr backup restore`, which restores topics from a backup. kdr checks
-// everything before it creates anything, loads the records while retention and size limits are suspended, restores the
-// settings, and verifies the result.
+// Builds the runbook of `kdr backup restore`, which restores topics from a backup. kdr checks everything before it
+// creates anything, loads the records while retention and size limits are suspended, restores the settings, and
+// verifies the result.
 //
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
-//
-// This file uses these terms:
-// - A "stage" is a set of topics that are loaded and opened to clients together. The first stages have the urgent
-//   topics, and the `main` stage has the rest. To "open" a topic is to announce that clients may use it.
+// In this file:
+// - The first stages have the urgent topics, and the `main` stage has the rest.
 // - "Load mode" is the temporary settings that a topic has while it is loaded.
-// - A "fence" is a set of DENY ACLs that keeps clients out. This restore sets none, but lifts one that an abandoned
-//   recovery has left.
+// - This restore sets no fence, but lifts one that an abandoned recovery has left.
 // - To "unmanage" a topic is to tell a Kubernetes operator, such as Strimzi's, to leave it alone during the restore.
 
 import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'

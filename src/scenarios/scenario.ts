@@ -1,9 +1,5 @@
 // Defines `Scenario`, one object with everything that kdr says and does about one kind of disaster. Commands, flags,
 // help, completion, diagnosis, drills and `kdr show` are all derived from the list of scenarios in index.ts.
-//
-// A survey is one reading of the cluster's state, and its aspects are the parts that can be read separately, such as
-// the brokers or the logs. A drill is a practice run in which kdr breaks a disposable cluster (a lab) with a fault, and
-// then recovers it.
 
 import type { NewestBackupFinder } from '../backup/choose/newest-logs.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
@@ -241,7 +237,7 @@ const isCommandOf =
     [id, ...aliases].some((name) => name === words[1]) &&
     (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
 
-/** Turns a scenario into a runbook, which is the list of steps that the engine runs. */
+/** Turns a scenario into a runbook. */
 export const loadRunbook = async (
   scenario: Scenario,
   sources: ScenarioSources = NO_SCENARIO_SOURCES,

@@ -1,7 +1,4 @@
 // Builds the tasks that several recoveries share.
-//
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
 
 import { compact } from '../collections.ts'
 import type { Tasks } from '../engine/outline.ts'

@@ -134,10 +134,7 @@ const findZooKeeperAddress = ({ target }: Survey, { addresses, configured }: Clu
   return target.platform === 'kubernetes' || target.platform === 'docker' ? inside : (addresses[0] ?? inside)
 }
 
-/**
- * Builds the site from a survey, which is one reading of the cluster's state. `failed` lists the brokers whose names go
- * into the commands.
- */
+/** Builds the site from a survey. `failed` lists the brokers whose names go into the commands. */
 export const describeSite = (now: Survey, commands: PlatformCommands, failed: readonly number[]): PageSite => {
   const { platform } = now.target
   const mode = valueForDisplay(now.coordination, null)?.kind

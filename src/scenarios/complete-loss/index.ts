@@ -1,9 +1,5 @@
 // Defines the scenario in which the whole cluster is lost: no broker serves, and every broker disk is lost or empty.
 // This file has its diagnosis rules, flags and drill. steps.ts lists its steps.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -142,7 +138,6 @@ export const completeLossScenario: Scenario = {
     noFence: 'do not keep clients out with DENY ACLs, which make some producers drop records (else restore.fence)',
     connectStopped: 'you confirm that the Kafka Connect workers outside the platform are stopped',
   },
-  // These are the examples in the help. Each follows `kdr recover complete-loss`.
   usages: [
     '--cluster prod --dry-run',
     '--namespace kafka --store s3://backups/kafka --deployment ./manifests',
@@ -153,31 +148,21 @@ export const completeLossScenario: Scenario = {
     '--cluster prod --in-cluster --workers 4 --image registry.example/kdr:0.5.0 --offsets mapped',
     '--cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [keptVolumesRule, allDisksLostRule], applies: decideOnRebuild },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if every node and
-  // disk were lost.
   example: (now) => projectEverythingLost(now),
   // kdr needs all its permissions on the platform, or those to create the Kubernetes resources that a backup has.
   need: ({ rebuild }) => (rebuild?.fromBackup === undefined ? 'everything' : 'saved-resources'),
-  // The scenario builds a new cluster, so its options have the field `rebuild`.
   rebuilds: true,
-  // Besides the usual state of the cluster, the steps read everything that a rebuild creates or uses.
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment', 'declarations'],
-  // The survey asks the platform about these applications and deployment files.
   about: ({ rebuild }) => ({
     applications: rebuild?.applications.map(({ name }) => name) ?? [],
     deployment: rebuild?.deployment ?? [],
   }),
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. The drill first `prepares` backups, and the cluster needs a sample application (`services`).
   drill: {
     faults: { 'lose-everything': { prepares: 'backups' } },
     usual: 'lose-everything',
     services: ['application'],
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(COMPLETE_LOSS_STEPS),
   page: async () => (await import('./page.ts')).writeCompleteLossPage,
   steps: async (sources) => {

@@ -1,8 +1,5 @@
 // Holds the instructions that `kdr show complete-loss` prints for doing each step of steps.ts by hand. A person can
 // build the cluster, but only kdr can read its backups.
-//
-// Each text says why the step exists, what to type, and how to see that it worked. `site` is the cluster that the texts
-// are written for, and supplies its names and commands.
 import type { StepIdOf } from '../../engine/outline.ts'
 import { checkQuorum, describeGroups, listBrokers, verifyCluster } from '../by-hand/shared.ts'
 import type { PageSite } from '../by-hand/site.ts'

@@ -1,9 +1,6 @@
 // Lists the numbered steps of the recovery from a complete loss, in which the disks are lost too. kdr proves the loss
 // of every volume, verifies the backup before it creates anything, and starts the applications only when the cluster
 // has its data again. If every volume has survived, kdr only checks, deploys, waits and verifies.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { CompleteLossTasks } from './tasks.ts'

@@ -2,16 +2,8 @@
 // `wireRestore` rebuilds the cluster and restores a backup, and `wireKeptVolumes` starts it again on volumes that have
 // survived.
 //
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
-//
-// This file uses these terms:
-// - A "stage" is a set of topics that are loaded, given their group offsets and opened to clients together. The `first`
-//   stages have the urgent topics, and the `main` stage has the rest.
-// - The "fence" is a set of DENY ACLs that keeps clients away from topics until they are restored. To "open" a topic is
-//   to lift its fence and announce that clients may use it.
-// - "Filler" records are written and deleted again, so that the restored records get their old offsets.
-// - "Canary" records are test records that kdr writes and reads back.
+// In this file:
+// - The `first` stages have the urgent topics, and the `main` stage has the rest.
 // - To "unmanage" a topic is to tell a Kubernetes operator, such as Strimzi's, to leave it alone during the restore.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { Tasks } from '../../engine/outline.ts'
@@ -199,8 +191,8 @@ const wireRestore = (
     plan: checkRestoreTarget(options, open, (now) => now.contents),
   }
 
-  // Applications that kdr cannot stop reconnect by themselves. kdr names them, and the restore's fence (DENY ACLs)
-  // keeps them away from the topics that are not restored yet.
+  // Applications that kdr cannot stop reconnect by themselves. kdr names them, and the restore's fence keeps them away
+  // from the topics that are not restored yet.
   const clients = findRunningClients(restore)
   const fence = fenceUnrestoredTopics(restore, coverage)
   const fenceInputs = {

@@ -29,7 +29,7 @@ const diskFullRule: DiagnosisRule = {
     const answer = oneBrokerDownRule.evaluate(facts)
     const [broker] = answer.brokers
     // Do not match if the rule for one broker advises another scenario or a repair by hand, as it does after a power
-    // cut. `holds` says whether that rule has matched.
+    // cut.
     const isPlainFailure = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
     if (!isPlainFailure || broker === undefined) return RULE_NOT_APPLICABLE
     const { freeSpace, because } = getDiskSpaceStatus(facts.survey, broker)
@@ -43,7 +43,6 @@ const diskFullRule: DiagnosisRule = {
 const diskNearlyFullRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
-  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [KEEP_FULL_BROKER_RUNNING, KEEP_SEGMENTS],
   evaluate: ({ survey, ids, status }) => {

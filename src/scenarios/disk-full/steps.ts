@@ -1,8 +1,5 @@
 // The numbered steps of the recovery from a full disk. kdr first frees disk space in safe ways. Then it starts and
 // verifies the broker as in single-broker. A serving broker is restarted only if its disk needs that.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { DiskFullTasks } from './tasks.ts'

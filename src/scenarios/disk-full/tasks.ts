@@ -1,7 +1,4 @@
 // Builds the tasks of the recovery from a full disk, which steps.ts arranges into numbered steps.
-//
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
 import type { Decision, Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'

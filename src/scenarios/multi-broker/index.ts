@@ -1,9 +1,5 @@
 // Defines the scenario in which several brokers are down, and partitions have no leader. This file has its diagnosis
 // rule, flags and drill, and steps.ts lists its steps.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -111,7 +107,6 @@ export const multiBrokerScenario: Scenario = {
     parallelPods: 'recreate an OrderedReady StatefulSet for this run, so that its brokers can start in groups',
     ifNeeded: 'if every broker is up again, verify the cluster instead of refusing',
   },
-  // These are the examples in the help. Each follows `kdr recover multi-broker`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
@@ -119,16 +114,10 @@ export const multiBrokerScenario: Scenario = {
     '--cluster prod --gone 3,4',
     '--cluster prod --parallel-pods --max-starts 5',
   ],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [severalBrokersDownRule], applies: decideOnOutage },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if just over half
-  // of the brokers were down.
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-countMajority(ids.length))),
   // In addition to the usual permissions on the platform, kdr may need to recreate a StatefulSet.
   need: () => 'recreate',
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. On Kubernetes, which restarts killed pods by itself, the default is `revived`. A fault with `undoneOn` has
-  // no lasting effect on that platform, and one with `loses` may cost records.
   drill: {
     faults: {
       'kill-two': { undoneOn: 'kubernetes' },
@@ -139,8 +128,6 @@ export const multiBrokerScenario: Scenario = {
     usual: 'kill-two',
     revived: 'scale-to-zero',
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(MULTI_BROKER_STEPS),
   page: async () => (await import('./page.ts')).writeMultiBrokerPage,
   steps: async (sources) => {

@@ -1,7 +1,4 @@
 // Holds the instructions that `kdr show multi-broker` prints for doing each step of steps.ts by hand.
-//
-// Each text says why the step exists, what to type, and how to see that it worked. `site` is the cluster that the texts
-// are written for, and supplies its names and commands.
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import {
   EMPTY_LEADER_RISK,

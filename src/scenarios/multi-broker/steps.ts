@@ -1,9 +1,6 @@
 // Lists the numbered steps of the recovery of several brokers. The brokers that still run stay up, and the dead ones
 // start in the order that their partitions need. Only replicas of the last known ISR are elected. The exception is a
 // partition whose in-sync replicas have all provably lost their disks, and then the operator must accept the loss.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { MultiBrokerTasks } from './tasks.ts'

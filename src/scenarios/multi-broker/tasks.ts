@@ -1,8 +1,6 @@
 // Builds the tasks of the recovery of several brokers, which steps.ts arranges into numbered steps.
 //
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result. `declareDecisions` creates the decisions, and `wireMultiBroker` passes them
-// to the other tasks.
+// `declareDecisions` creates the decisions, and `wireMultiBroker` passes them to the other tasks.
 //
 // The brokers start in two rounds. The "safe" starts come first. The "later" starts follow the elections, when brokers
 // on empty disks may start too.

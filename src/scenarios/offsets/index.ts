@@ -23,29 +23,18 @@ export const offsetsScenario: Scenario = {
     toTime:
       'a time before the reset (default: the newest backup or saved state with higher offsets, else with different ones)',
   },
-  // The scenario recovers a single consumer group from a backup store, and starts or stops no node.
   subject: 'group',
-  // These are the examples in the help. Each follows `kdr recover offsets`.
   usages: [
     '--group billing --cluster prod --dry-run',
     '--group billing --bootstrap kafka1:9092 --store /var/kafka-backups',
     '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  // No diagnosis advises this scenario. Only the operator can choose it.
   diagnosis: null,
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the group
-  // `name` had been deleted.
   example: (now, _, name) => projectGroupDeleted(now, name),
   // kdr needs only read permissions on the platform, because it makes every change through Kafka.
   need: () => 'look',
-  // Besides the usual state of the cluster, the steps read the topics (`contents`), the ACLs and groups (`rights`), and
-  // their clients.
   aspects: ['contents', 'rights', 'clients'],
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. `prepares` says that the drill first backs up a group's offsets.
   drill: { faults: { 'reset-offsets': { prepares: 'offsets' } }, usual: 'reset-offsets' },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(OFFSETS_STEPS),
   page: async () => (await import('./page.ts')).writeOffsetsPage,
   steps: async (sources) => {

@@ -1,5 +1,4 @@
-// Holds the instructions that `kdr show offsets` prints for doing each step of steps.ts by hand. Each text says why the
-// step exists, what to type, and how to see that it worked.
+// Holds the instructions that `kdr show offsets` prints for doing each step of steps.ts by hand.
 import type { PageSite } from '../by-hand/site.ts'
 import { kdrLine, type PageTexts } from '../by-hand/text.ts'
 import type { OFFSETS_STEPS } from './steps.ts'

@@ -1,7 +1,4 @@
 // Lists the numbered steps that give a consumer group its offsets back. They do not touch its topics.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { OffsetsTasks } from './tasks.ts'

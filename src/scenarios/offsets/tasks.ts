@@ -1,5 +1,5 @@
-// Builds the tasks that restore a consumer group's offsets, which steps.ts arranges into numbered steps. A task is a
-// single check or change. The first one chooses the offsets, and the others read its result.
+// Builds the tasks that restore a consumer group's offsets, which steps.ts arranges into numbered steps. The first task
+// chooses the offsets, and the others read its result.
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import { chooseOffsets, reportOffsets, setOffsets, verifyOffsets } from '../../steps/data/offsets.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'

@@ -1,9 +1,5 @@
 // Defines the scenario in which every broker serves, but partitions are stuck: a replica does not catch up, a
 // transaction hangs, or a log cleaner has stopped.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 
 import { unique } from '../../collections.ts'
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
@@ -25,7 +21,6 @@ import { resolveStuckPartitions } from './stuck.ts'
 const stoppedCleanerRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
-  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [KEEP_FILES_OF_RUNNING_BROKERS],
   evaluate: ({ survey, status }) => {
@@ -55,20 +50,13 @@ export const partitionsScenario: Scenario = {
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { ifNeeded: 'if no partition is stuck any more, verify the cluster instead of refusing' },
-  // These are the examples in the help. Each follows `kdr recover partitions`.
   usages: ['--cluster prod --dry-run', '--cluster prod', '--cluster prod --if-needed'],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [stoppedCleanerRule], applies: (now) => resolveStuckPartitions(now) },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if a forgotten
-  // replication throttle held a replica back.
   example: projectThrottleLeft,
   // kdr needs only read permissions on the platform, because it makes every repair through Kafka.
   need: () => 'look',
-  // Besides the usual state of the cluster, the steps read which replicas lag and why, the throttles, the open
-  // transactions, and the logs of all brokers (`all-signals`).
   aspects: ['lagging', 'stalls', 'throttles', 'transactions', 'all-signals'],
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault, and `revived` is the default on Kubernetes, where kdr cannot cause the others.
+  // On Kubernetes, kdr can cause only the fault in `revived`.
   drill: {
     faults: {
       'leave-throttle': {},
@@ -81,8 +69,6 @@ export const partitionsScenario: Scenario = {
     usual: 'leave-throttle',
     revived: 'hang-transaction',
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(PARTITIONS_STEPS),
   page: async () => (await import('./page.ts')).writePartitionsPage,
   steps: async () => {

@@ -1,8 +1,5 @@
 // The numbered steps that repair stuck partitions. kdr ends hanging transactions first, because later repairs change
 // leaders. Then it restarts dead log cleaners, and repairs stuck replicas. No broker is stopped.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { PartitionsTasks } from './tasks.ts'

@@ -1,5 +1,5 @@
-// Decides from a survey, which is one reading of the cluster's state, whether any partition is stuck. The diagnosis and
-// the first task of `kdr recover partitions` both use this.
+// Decides from a survey whether any partition is stuck. The diagnosis and the first task of `kdr recover partitions`
+// both use this.
 import { compact } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'

@@ -1,8 +1,5 @@
 // Builds the tasks that repair stuck partitions, which steps.ts arranges into numbered steps. The tasks that find and
 // abort hanging transactions are defined here too.
-//
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result. A survey is one reading of the cluster's state.
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { findMissedFact } from '../../judgement/brokers/status.ts'
 import {

@@ -1,9 +1,5 @@
 // Defines the scenario in which the Schema Registry fails, or schemas are lost. This file has its diagnosis rule, flags
 // and drill, and steps.ts lists its steps.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import type { DiagnosisRule } from '../../judgement/diagnosis/rules.ts'
@@ -45,7 +41,6 @@ export const schemaRegistryScenario: Scenario = {
     schemas: 'the file that kdr schemas export wrote',
     backup: 'take the schemas from this backup, or from the latest',
   },
-  // These are the examples in the help. Each follows `kdr recover schema-registry`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
@@ -53,17 +48,11 @@ export const schemaRegistryScenario: Scenario = {
     '--cluster prod --schemas schemas.json',
     '--cluster prod --backup latest',
   ],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: { rules: [registryFailureRule], applies: resolveRecoverableRegistry },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the registry
-  // had failed.
   example: (now) => projectRegistryLost(now),
   // kdr needs the permissions to restart and scale the registry on the platform.
   need: () => 'roll',
-  // Besides the usual state of the cluster, the steps read the registry's schemas.
   aspects: ['schemas'],
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. `services` lists what that cluster needs besides Kafka.
   drill: {
     // The drill expects this scenario's verdict and a recovery, unless a fault says otherwise:
     // - After `lose-schemas`, the diagnosis says `healthy`, because only an export shows that an empty registry has
@@ -78,8 +67,6 @@ export const schemaRegistryScenario: Scenario = {
     usual: 'stop-registry',
     services: ['schema-registry'],
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(SCHEMA_REGISTRY_STEPS),
   page: async () => (await import('./page.ts')).writeSchemaRegistryPage,
   steps: async ({ compareWithStore }) => {

@@ -1,7 +1,4 @@
 // Holds the instructions that `kdr show schema-registry` prints for doing each step of steps.ts by hand.
-//
-// Each text says why the step exists, what to type, and how to see that it worked. `site` is the cluster that the texts
-// are written for, and supplies its names and commands.
 import { shellQuote } from '../../model/escaping.ts'
 import { listPartitions, readLogs, verifyCluster } from '../by-hand/shared.ts'
 import type { PageSite } from '../by-hand/site.ts'

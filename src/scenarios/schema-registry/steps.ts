@@ -1,8 +1,5 @@
 // Lists the numbered steps of the Schema Registry's recovery. kdr checks Kafka first, and restarts the registry only
 // where that helps. It never registers a schema under a new id, because old records refer to the old ids.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { SchemaRegistryTasks } from './tasks.ts'

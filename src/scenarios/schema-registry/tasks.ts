@@ -1,8 +1,5 @@
 // Builds the tasks of the Schema Registry's recovery, which steps.ts arranges into numbered steps.
 //
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
-//
 // The "manifest" is the saved list of schemas, which the operator names with `--schemas` or `--backup`. Lost schemas
 // come back from it in one of two ways. A "replay" appends its records to the registry's topic. An "import" sends its
 // schemas through the registry's REST API, if the manifest has no records or kdr may not write to the topic.

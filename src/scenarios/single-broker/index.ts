@@ -1,9 +1,5 @@
 // Defines the scenario in which one broker is down and the others serve. This file has its diagnosis rules, flags and
 // drill, and steps.ts lists its steps.
-//
-// A rule's `evaluate` answers that the rule matches, that it is ruled out, or that kdr cannot tell. If it matches,
-// `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also called `now`, is one reading of the
-// cluster's state.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -90,7 +86,6 @@ export const oneBrokerDownRule: DiagnosisRule = {
 const flappingBrokerRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
-  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [KEEP_OTHER_BROKERS, NO_PREFERRED_ELECTION],
   evaluate: ({ survey, status }) => {
@@ -118,7 +113,6 @@ export const singleBrokerScenario: Scenario = {
     ifNeeded: 'with --broker: if that broker has recovered by itself, leave it running and only verify',
     ifStalled: 'like --if-needed, but also restart the broker if one of its replicas lags and copies nothing',
   },
-  // These are the examples in the help. Each follows `kdr recover single-broker`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod --broker 2',
@@ -126,18 +120,12 @@ export const singleBrokerScenario: Scenario = {
     '--cluster prod --broker 2 --if-stalled',
     '--cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
   ],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [oneBrokerDownRule, flappingBrokerRule],
     applies: (now, diagnosis, broker) => resolveFailedBroker(now, diagnosis, { broker }),
   },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if `broker`, or
-  // else the first broker, were down.
   example: (now, broker) => projectBrokersLost(now, (ids) => (broker === null ? ids.slice(0, 1) : [broker])),
-  // kdr needs the usual permissions on the platform, such as stopping and starting nodes.
   need: () => 'recover',
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. On Kubernetes, which restarts killed pods by itself, the default is `revived`.
   drill: {
     faults: {
       'kill-broker': {},
@@ -154,8 +142,6 @@ export const singleBrokerScenario: Scenario = {
     usual: 'kill-broker',
     revived: 'stop-broker',
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(SINGLE_BROKER_STEPS),
   page: async () => (await import('./page.ts')).writeSingleBrokerPage,
   steps: async (sources) => {

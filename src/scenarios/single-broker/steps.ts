@@ -1,9 +1,6 @@
 // Lists the numbered steps of the recovery of one broker. kdr finds the cause before it restarts the broker, waits
 // until the old registration has expired, waits for the replicas to be in sync, and verifies the result with real
 // records.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { SingleBrokerTasks } from './tasks.ts'

@@ -1,5 +1,5 @@
-// Builds the tasks that recover one broker, which steps.ts arranges into numbered steps. A task is a single check or
-// change. The first one finds out which broker has failed, and the others read its result.
+// Builds the tasks that recover one broker, which steps.ts arranges into numbered steps. The first task finds out which
+// broker has failed, and the others read its result.
 import { needsRestartWhileServing } from '../../judgement/brokers/status.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -23,33 +23,22 @@ export const topicScenario: Scenario = {
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
     retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
   },
-  // The scenario recovers a single topic from a backup store, and starts or stops no node.
   subject: 'topic',
-  // These are the examples in the help. Each follows `kdr recover topic`.
   usages: [
     'orders --cluster prod --dry-run',
     'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
     'orders --cluster prod --retained-only',
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
-  // No diagnosis advises this scenario. Only the operator can choose it.
   diagnosis: null,
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the topic
-  // `name` had been deleted.
   example: (now, _, name) => projectTopicDeleted(now, name),
   // kdr needs only read permissions on the platform, because it makes its changes through Kafka.
   need: () => 'look',
-  // Besides the usual state of the cluster, the steps read the topics (`contents`), the ACLs and groups (`rights`),
-  // their clients, and what a Kubernetes operator declares.
   aspects: ['contents', 'rights', 'clients', 'declarations'],
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault. `prepares` says that the drill first backs up its topic.
   drill: {
     faults: { 'delete-topic': { prepares: 'topic' }, 'recreate-topic': { prepares: 'topic' } },
     usual: 'recreate-topic',
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(TOPIC_STEPS),
   page: async () => (await import('./page.ts')).writeTopicPage,
   steps: async (sources) => {

@@ -1,6 +1,5 @@
 // Holds the instructions that `kdr show topic` prints for each step of steps.ts. Only kdr can read its backups, so the
-// instructions start one run of kdr, and say how to check each of its steps. `site` is the cluster that the texts are
-// written for.
+// instructions start one run of kdr, and say how to check each of its steps.
 import { describeGroups } from '../by-hand/shared.ts'
 import type { PageSite } from '../by-hand/site.ts'
 import { continueRun, kdrLine, nameStep, type PageTexts } from '../by-hand/text.ts'

@@ -1,8 +1,5 @@
 // Lists the numbered steps that recover one topic. kdr saves the records that the topic has now, and joins them with
 // the old records from a backup into one backup in memory. The remaining steps restore that backup.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { TopicTasks } from './tasks.ts'

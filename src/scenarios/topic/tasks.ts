@@ -1,8 +1,5 @@
 // Builds the tasks that recover one topic, which steps.ts arranges into numbered steps. Most are the tasks of a
 // restore. Their "backup" is made in memory, from the topic's old records and those that it has now.
-//
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result.
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import {

@@ -1,5 +1,5 @@
 // Holds the part of `kdr verify` that checks the applications: they answer, a test event passes through them, and the
-// consumers keep up. A survey is one reading of the cluster's state.
+// consumers keep up.
 //
 // Earlier steps have already asked the health URLs and sent the test event. `problems` has what they found wrong, and
 // `probeFailures` says why such a step could not run.

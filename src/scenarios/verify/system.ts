@@ -1,8 +1,7 @@
 // Holds the part of `kdr verify` that checks the system: nodes, quorum, partitions, disks, and the services beside
 // Kafka. The same checks judge every recovery.
 //
-// A survey is one reading of the cluster's state. The canary is a test in which kdr writes records to a topic of its
-// own and reads them back. Such tests are called probes.
+// Tests such as the canary are called probes.
 
 import { unique } from '../../collections.ts'
 import type { Decision } from '../../engine/step.ts'

@@ -2,8 +2,7 @@
 // ones, and empty ones start one at a time. Otherwise a majority of empty nodes could elect one of its own, and all
 // metadata would be lost.
 //
-// Each branch is a list of tasks, which are single checks and changes. A decision is a task whose result later tasks
-// read: its `step` goes into the list. A "snapshot" is the operator's copy of a ZooKeeper server's data (`--snapshot`).
+// Each branch is a list of tasks. A "snapshot" is the operator's copy of a ZooKeeper server's data (`--snapshot`).
 import { choose, forEach, type RunbookPart, SAMPLE_NAME, type Step } from '../../engine/step.ts'
 import { QUORUM_CASES } from '../../judgement/quorum/status.ts'
 import { copyRunningSurvivorData, copySurvivorData } from '../../steps/quorum/evidence.ts'

@@ -1,10 +1,7 @@
 // Defines the scenario in which the ZooKeeper ensemble, or the controller quorum of KRaft, is lost, was recreated, or
 // has lost a node. The scenario and its verdict are called `zookeeper` in both cases.
 //
-// Most of this file is its diagnosis rules. A rule's `evaluate` answers that the rule matches, that it is ruled out, or
-// that kdr cannot tell. If it matches, `kdr diagnose` prints its `verdict` and the warnings in `doNot`. A survey, also
-// called `now`, is one reading of the cluster's state. Its `coordination` describes the quorum, and each `by` names the
-// source of a fact.
+// Most of this file is its diagnosis rules.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import {
@@ -162,7 +159,6 @@ const metadataLostRule: DiagnosisRule = {
 const brokerDetachedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'at-risk',
-  // Clients still work with this problem, so the diagnosis tries the rules for outages first.
   serves: true,
   doNot: [],
   evaluate: ({ survey }) => {
@@ -374,7 +370,6 @@ export const zookeeperScenario: Scenario = {
     maxStarts: 'start at most this many brokers together; 1 starts them one by one (default: no limit)',
     ifNeeded: 'if every node of the quorum serves again, verify the cluster instead of refusing',
   },
-  // These are the examples in the help. Each follows `kdr recover zookeeper`.
   usages: [
     '--cluster prod --dry-run',
     '--cluster prod',
@@ -382,7 +377,6 @@ export const zookeeperScenario: Scenario = {
     '--cluster prod --snapshot ./zk1-data.tar.gz',
     '--cluster prod --max-starts 5',
   ],
-  // `rules` recognise this failure. `applies` tells the diagnosis whether this recovery would agree to begin.
   diagnosis: {
     rules: [
       clusterIdChangedRule,
@@ -394,17 +388,10 @@ export const zookeeperScenario: Scenario = {
     ],
     applies: (now) => classifyQuorumFailure(now),
   },
-  // `kdr show` and --assume-failure plan for an imagined failure. This returns the cluster's state as if the quorum
-  // were lost.
   example: (now) => projectQuorumLost(now),
   // With --snapshot, kdr also needs the permission to put that copy on the disk of a stopped node.
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),
-  // A drill causes one of these faults in a disposable cluster, and then runs this recovery. `usual` is the default
-  // fault, and `kraft` is the default without ZooKeeper.
   drill: {
-    // The drill expects this scenario's verdict and a recovery, unless a fault says otherwise. With `grantsLoss`, the
-    // recovery warns of a possible loss, and the drill accepts it. On the platforms in `refusedOn`, nothing formats an
-    // empty disk, so the recovery must refuse.
     faults: {
       'stop-zookeeper': {},
       'stop-controllers': {},
@@ -422,8 +409,6 @@ export const zookeeperScenario: Scenario = {
     usual: 'stop-zookeeper',
     kraft: 'stop-controllers',
   },
-  // `outline` lists the numbered steps, and `page` loads the texts that `kdr show` prints for them. `steps` loads the
-  // code that carries them out.
   outline: toOutline(QUORUM_STEPS),
   page: async () => (await import('./page.ts')).writeQuorumPage,
   steps: async (sources) => {

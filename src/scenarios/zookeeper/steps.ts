@@ -1,9 +1,6 @@
 // Lists the numbered steps that recover the ZooKeeper ensemble, or the controller quorum of KRaft. The brokers keep
 // running, unless every disk of the quorum is lost and a copy must replace its data. How the quorum is repaired depends
 // on which nodes still have their data: cases.ts has the cases.
-//
-// Each step has an id, a title, its phase (a named group of steps), and a function that picks its tasks, which are the
-// single checks and changes that tasks.ts builds.
 import { defineNumberedSteps } from '../../engine/outline.ts'
 import { LOOK, VERIFY } from '../phases.ts'
 import type { QuorumTasks } from './tasks.ts'

@@ -1,8 +1,6 @@
 // Builds the tasks of the quorum's recovery, which steps.ts arranges into numbered steps.
 //
-// A task is a single check or change. A decision is a task whose result later tasks read: its `step` goes into the
-// list, and its `value()` gives the result. `declareDecisions` creates the decisions, and `wireQuorum` passes them to
-// the other tasks.
+// `declareDecisions` creates the decisions, and `wireQuorum` passes them to the other tasks.
 
 import { compact } from '../../collections.ts'
 import type { Step } from '../../engine/step.ts'

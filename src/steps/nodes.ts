@@ -2,10 +2,7 @@
 // a service. They look up a node in a survey, predict the survey after a change for dry runs (the functions `with…` and
 // `project…`), and build the steps.
 //
-// An "incarnation" is one life of a node's process, container or pod, identified by its `uid`. An "operator" here is a
-// Kubernetes operator such as Strimzi. A "held" node is one that kdr keeps stopped.
-//
-// A survey is one reading of the cluster's state.
+// An "operator" here is a Kubernetes operator such as Strimzi.
 import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'

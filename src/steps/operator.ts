@@ -1,14 +1,13 @@
 // Steps for a cluster whose pods are created by a Kubernetes operator, such as Strimzi. In this file, "operator" always
 // means that program. It restarts every node that kdr stops, and no pod comes back while it is stuck or down. So these
 // steps:
-// 1. pause the operator before kdr "holds" a node, which means keeping it stopped (`pauseOperatorToHold`);
+// 1. pause the operator before kdr holds a node (`pauseOperatorToHold`);
 // 2. restart the operator if it is stuck or not running, and wait for it (`ensureOperatorCreatesPods`);
 // 3. end kdr's pause and let the held nodes start when the recovery is over (`giveOperatorBack`).
 //
 // A run on a cluster without such an operator has none of these steps.
 //
-// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
-// brokers' disks, which the safety checks of a start need.
+// `disks` has what the run has read of the replicas on the brokers' disks, which the safety checks of a start need.
 import { act, doneWith, forEach, nothingUnless, type RunbookPart, type Step, waitFor } from '../engine/step.ts'
 import { errorMessage, hasCode, onCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'

@@ -1,5 +1,5 @@
-// Helpers with which steps repeat a survey, which is one reading of the cluster's state, until it is usable. One bad
-// reading must not end a recovery: a node that is starting, stopping or voting does not answer for a few seconds.
+// Helpers with which steps repeat a survey until it is usable. One bad reading must not end a recovery: a node that is
+// starting, stopping or voting does not answer for a few seconds.
 
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'

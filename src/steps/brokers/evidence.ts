@@ -1,8 +1,6 @@
 // Steps that run before kdr changes anything in a broker recovery. They save evidence in the run's folder, classify the
 // broker's failure, and take a snapshot of an outage. The evidence is the state of the cluster, and the logs of the
 // node's current and previous process. A restart overwrites those logs, and the postmortem needs them.
-//
-// A survey is one reading of the cluster's state.
 import { compact, isPlainObject, pick } from '../../collections.ts'
 import { listUnreadableLogs } from '../../engine/old-journals.ts'
 import { type Decision, decide, type InspectSpec, inspect, type Step } from '../../engine/step.ts'

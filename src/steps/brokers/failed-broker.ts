@@ -1,8 +1,7 @@
 // The first step of a single-broker recovery, which decides which broker has failed. The decision also records the
-// failed "incarnation" (the uid of its process, container or pod), so that later steps can recognise a new one.
+// failed incarnation, so that later steps can recognise a new one.
 //
-// A decision is a step's result that the journal keeps for later steps. A survey (`now`) is one reading of the
-// cluster's state. A refusal is `unknown` if kdr could not read enough, and `blocked` if the run must not continue.
+// A refusal is `unknown` if kdr could not read enough, and `blocked` if the run must not continue.
 
 import { describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'

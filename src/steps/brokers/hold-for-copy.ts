@@ -1,8 +1,6 @@
-// Stops the brokers and keeps them stopped ("holds" them), so that kdr can copy replicas between their disks (see
+// Stops the brokers and holds them, so that kdr can copy replicas between their disks (see
 // partitions/copy-replicas.ts). After a power cut, the platform may keep restarting the brokers, or they may be running
 // and waiting for their quorum. kdr stops them only while no broker serves clients.
-//
-// A survey is one reading of the cluster's state.
 import { unique } from '../../collections.ts'
 import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'

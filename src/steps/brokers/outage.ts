@@ -1,7 +1,5 @@
 // The first step of a multi-broker recovery, which decides which brokers are down, which survive, and which have no
 // node any more. kdr never touches the survivors; every later step is about one of the dead brokers.
-//
-// A survey (`now`) is one reading of the cluster's state.
 
 import { compact } from '../../collections.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'

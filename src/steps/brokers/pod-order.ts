@@ -3,7 +3,7 @@
 // recreates the StatefulSet without touching its pods, and restores the policy at the end. It does not if it can scale
 // the StatefulSet up one pod at a time.
 //
-// A survey (`now`) is one reading of the cluster's state. A "set" is a StatefulSet.
+// A "set" is a StatefulSet.
 
 import { unique } from '../../collections.ts'
 import { nameManifestFile } from '../../engine/cut-off-sets.ts'

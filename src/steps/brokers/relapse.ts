@@ -1,8 +1,6 @@
 // Tells a broker that has recovered from one that keeps pausing, as in long garbage collections, and works only in
 // between. Reading the cluster once cannot show the difference: kdr waits for a broker that answers late, so it tends
 // to see that broker at a moment when it works.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { isKnownTrue, isUnknownBecause } from '../../model/known.ts'
 import { findBrokerById, type Survey } from '../../model/survey.ts'

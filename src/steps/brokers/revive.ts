@@ -6,9 +6,8 @@
 //    brokers that are still down.
 // 4. `requireBrokersBack` stops the run if a broker is still missing.
 //
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A partition is
-// "endangered" if a broker would lead it without all its records. `gone` lists the brokers that the operator has given
-// up.
+// A partition is "endangered" if a broker would lead it without all its records. `gone` lists the brokers that the
+// operator has given up.
 
 import { compact, unique } from '../../collections.ts'
 import {

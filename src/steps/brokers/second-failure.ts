@@ -4,8 +4,7 @@
 // If the run is recovering that node, the current step fails. The failure of any other node, or a replica that gets
 // stuck, is a "second failure". The run then ends, and kdr names the command that recovers from both failures.
 //
-// A survey (`now`) is one reading of the cluster's state. A failure ends the run only once it has lasted for its
-// `grace` period.
+// A failure ends the run only once it has lasted for its `grace` period.
 import type { Decision, FailureWatch, Step, WatchedFailure } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus } from '../../judgement/brokers/status.ts'

@@ -1,7 +1,5 @@
 // Checks whether a running broker still has a stalled replica: one that is out of sync and copies nothing. kdr advises
 // a restart for such a broker, and uses this check to see that the restart is still needed.
-//
-// A survey is one reading of the cluster's state.
 import { createFollowerStallCheck } from '../../judgement/plans/link-progress.ts'
 import { type Known, mapKnown } from '../../model/known.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'

@@ -1,8 +1,7 @@
 // Brings a failed broker back: starts it unless its platform does, or reconnects a Docker container that runs without
 // its network. Then waits until the broker has rejoined the cluster.
 //
-// A survey is one reading of the cluster's state. A "signal" is a line of a node's log that kdr recognises. A
-// `fatalReason` in a step's progress ends the wait with a failure.
+// A `fatalReason` in a step's progress ends the wait with a failure.
 import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'

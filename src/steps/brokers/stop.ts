@@ -1,8 +1,5 @@
 // The steps that stop a failed broker which still runs, and wait until its old registration has expired. An earlier
 // step has decided which broker that is (failed-broker.ts or outage.ts).
-//
-// A survey (`now`) is one reading of the cluster's state. An "incarnation" is one life of a node's process, container
-// or pod.
 
 import { compact } from '../../collections.ts'
 import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'

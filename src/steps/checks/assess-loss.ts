@@ -1,8 +1,6 @@
 // Gathers the facts for `kdr assess`, which reports what a cluster has lost compared with a "baseline": a saved survey,
 // a backup or another cluster. This file asks the brokers where their logs diverge from the baseline, and finds earlier
 // restores in the journals of past runs. `assessLoss` then computes the result.
-//
-// A survey is one reading of the cluster's state.
 import { RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'

@@ -2,8 +2,6 @@
 // them back by their ids. A broker that only looks healthy does not pass.
 // Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
 // An acknowledged record counts as lost only if it is still missing after one more round.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 
 import { compact, sumBy } from '../../collections.ts'
 import { type ActWorld, act, type Step, type StepResolution } from '../../engine/step.ts'

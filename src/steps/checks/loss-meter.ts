@@ -1,9 +1,6 @@
 // Measures how many records a recovery has lost. Before any broker starts, the run journals "baselines": the leader
 // epochs and end offsets of the logs (see partitions/replica-disks.ts). At the verification, the meter asks the leaders
 // where those epochs end now. The difference is the loss.
-//
-// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A
-// "doubt" is a reason why more records may be lost than kdr has counted.
 import { sumBy, unique } from '../../collections.ts'
 import type { Decision, Step } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'

@@ -2,9 +2,7 @@
 // measures its loss against those disks, so it cannot notice that they were already outdated. The newest backup and the
 // newest saved survey can show records that the disks lack (see `compareWithBackup`).
 //
-// A "saved survey", which the messages call a saved state, is a file with the topics and offsets of the cluster, but
-// without its records. A "baseline" is what the run has journalled of the logs on the disks before it started brokers.
-// A "doubt" is a reason why more records may be lost than kdr has counted.
+// The messages call a saved survey a saved state.
 
 import type { BackedUpLogs, NewestBackupFinder } from '../../backup/choose/newest-logs.ts'
 import { errorMessage, onCode } from '../../errors.ts'
@@ -164,7 +162,7 @@ export const withStoredWitnesses = (
       const now = await surveyUntilRead(world, ({ clusterId }) => [clusterId], {
         survey: () => surveyWithPartitions(world),
       })
-      // A dry run has only predicted ("projected") the cluster's state, and measures no loss.
+      // A dry run has only projected the cluster's state, and measures no loss.
       if (isProjected(now)) return
       const read = async (find: NewestBackupFinder) =>
         now.clusterId.known ? readNewestBackup(world, find, now.clusterId.value) : now.clusterId

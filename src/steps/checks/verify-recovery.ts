@@ -1,9 +1,6 @@
 // The last checks of a recovery. `verifyRecovery` checks the cluster's health and measures the loss; the recovery time
 // (RTO) is measured up to that step. `checkStability` then watches that the cluster stays healthy. A check whose result
 // is unknown never counts as passed.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it. It is "projected" if a dry run has
-// only predicted it.
 
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepProgress, verify } from '../../engine/step.ts'
@@ -62,7 +59,7 @@ const formatRemarks = (label: string, remarks: readonly Message[]): Message =>
 
 /** What a recovery has to prove. */
 export interface RecoveryCriteria {
-  /** Returns the brokers through which a record of the canary (kdr's test topic) must have passed. */
+  /** Returns the brokers through which a record of the canary must have passed. */
   readonly through: () => readonly number[]
   /** Returns the survey from before the recovery, or null in a resumed run. */
   readonly before: () => Survey | null
@@ -142,7 +139,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       const { remarks, ...progress } = summarizeVerification(now, brokers, checks(now))
       if (progress.state !== 'done') return progress
       const lossFinding = loss.judge(now)
-      // A "doubt" is a reason why more records may be lost than kdr has counted, so no number is given here.
+      // With a doubt, more records may be lost than kdr has counted, so no number is given here.
       if (lossFinding.doubts.length > 0) return progress
 
       const lost = formatLostRecords(decideLoss({ findings: [lossFinding], isComplete: true })) ?? '0 records'
@@ -237,8 +234,8 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
     brief: true,
     why: 'A node that comes back and fails again has not recovered.',
     proves: 'stability',
-    // The aspect `signals` (patterns in the nodes' logs) is needed to detect flapping. It is cheap, because it reads
-    // the log only of a node that is down or was down recently.
+    // The aspect `signals` is needed to detect flapping. It is cheap, because it reads the log only of a node that is
+    // down or was down recently.
     aspects: [
       'members',
       'signals',

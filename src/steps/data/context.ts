@@ -1,6 +1,4 @@
 // Types that `kdr recover topic` and `kdr recover offsets` share: their options, their backup store and their reports.
-//
-// A survey is one reading of the cluster's state.
 import type { CreateBackupOptions } from '../../backup/create/options.ts'
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'

@@ -8,8 +8,6 @@
 // 3. `reportTopicRecovery` reports the result.
 //
 // The steps that change the topic are in replace-topic.ts.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { getBackupStatus, listGroupsWithOffsets, type TopicBackup } from '../../backup/format/manifest.ts'
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
 import { loadManifestPair, openArchive } from '../../backup/read/read-archive.ts'

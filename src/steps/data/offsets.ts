@@ -1,7 +1,5 @@
 // The steps of `kdr recover offsets`, which sets the offsets of a consumer group back to those of a backup or a saved
 // survey. The steps choose the old offsets, commit them, read them back and report. They change no topic.
-//
-// A survey is one reading of the cluster's state.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { compareByPartition, maxOffset } from '../../backup/offsets.ts'
 import { chooseOffsetSnapshot, type OffsetSnapshot, type PastOffset } from '../../backup/recover/offset-history.ts'

@@ -2,8 +2,6 @@
 // 1. `saveLiveTopic` backs up the live topic. That backup is called the "saved copy".
 // 2. `planTopicRestore` plans the restore as if the topic were already deleted.
 // 3. `replaceLiveTopic` deletes and recreates the topic, but only if the saved copy still has every record.
-//
-// A survey is one reading of the cluster's state.
 import { createBackup } from '../../backup/create/create-backup.ts'
 import type { BackupEventListener, CreateBackupOptions } from '../../backup/create/options.ts'
 import { maxOffset } from '../../backup/offsets.ts'

@@ -2,8 +2,8 @@
 // its log recovery at the next start. If there is no room, the run says which disks are full, which topics fill them,
 // and what the operator can do.
 //
-// A survey (`now`) is one reading of the cluster's state. A volume claim is `pending` if its volume has grown, but its
-// file system follows only when a pod mounts it again. It is `fixed` if kdr cannot grow it; that field has the reason.
+// A volume claim is `pending` if its volume has grown, but its file system follows only when a pod mounts it again. It
+// is `fixed` if kdr cannot grow it; that field has the reason.
 import { compact, unique } from '../../collections.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'

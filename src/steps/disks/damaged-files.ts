@@ -5,8 +5,7 @@
 // 3. Read the files through a pod or container, if kdr cannot reach them directly.
 // 4. Move aside the files that Kafka can rebuild or fetch again. Nothing is deleted.
 //
-// A survey is one reading of the cluster's state. A "signal" is a line of a node's log that kdr recognises. A `uid` of
-// null means that the node has no running process.
+// A `uid` of null means that the node has no running process.
 
 import { posix } from 'node:path'
 import { compact, sumBy } from '../../collections.ts'

@@ -3,8 +3,6 @@
 //
 // kdr deletes nothing on the disk of a running broker. So it first stops a broker that keeps crashing, or that is still
 // running after its full log directory went offline.
-//
-// A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
 
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Guard, nothingUnless, type Step, type StepProgress } from '../../engine/step.ts'

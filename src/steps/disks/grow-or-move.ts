@@ -2,8 +2,6 @@
 // - Grow the volume, if the platform can do that without losing its data.
 // - Move the broker's largest replicas to other brokers once it runs again. Moving them while it is down frees nothing:
 //   at its next start, Kafka renames their folders to end in -stray and keeps them (LogManager.loadLog).
-//
-// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'

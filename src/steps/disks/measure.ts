@@ -1,7 +1,5 @@
 // Measures a broker's disks at the start of a disk-full recovery: how full they are and what fills them. The result is
 // journalled, so that a resumed run still knows the state from before any space was freed.
-//
-// A survey (`now`) is one reading of the cluster's state.
 
 import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, type Step } from '../../engine/step.ts'

@@ -4,8 +4,7 @@
 // A crashing pod starts by itself as soon as its disk has room. If Kafka could then elect it although it lacks records,
 // its disk is "postponed": it stays full until the other brokers have started and unclean election is off.
 //
-// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. An
-// "owner" is a broker with a full disk, together with its node.
+// An "owner" is a broker with a full disk, together with its node.
 import {
   type Decision,
   decide,

@@ -1,15 +1,11 @@
-// The types and helpers that all steps of a failover or failback share. These steps work on a "pair": a primary
-// cluster, its standby, and MirrorMaker 2 (the "mirror") between them.
+// The types and helpers that all steps of a failover or failback share.
 //
-// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster. In a
-// failover the source is the primary, and in a failback it is the standby.
+// In a failover the source is the primary, and in a failback it is the standby.
 //
-// kdr keeps the state of both clusters in the topic `__kdr_pair` on each of them, and calls it the "pair's record". The
-// moment at which that record names the target as the active cluster is the "switch".
+// kdr keeps the state of both clusters in the topic `__kdr_pair` on each of them, and calls it the "pair's record".
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
-// cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
+// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 
 import { omitUndefined } from '../../collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
@@ -61,10 +57,7 @@ export interface PairMove {
   readonly passwordOf: ScramPasswordLookup
   /** Opens the store with the primary's backups. It is null if no store is known. */
   readonly openBackups: RecoveryStoreOpener | null
-  /**
-   * Opens the store for "stranded" records, which the primary has and the standby never got. With `create`, a missing
-   * folder is created.
-   */
+  /** Opens the store for stranded records. With `create`, a missing folder is created. */
   readonly openStranded: (create: boolean) => ReturnType<RecoveryStoreOpener>
 }
 
@@ -231,8 +224,7 @@ export const collectSizeLimits = (now: Survey): PairRecord['sizeLimits'] => {
 /**
  * Returns the change to the record that marks the move as begun, or null if it is already marked.
  *
- * A move keeps applications from writing to the source with a "write block". A block of the kind `size` sets
- * max.message.bytes to 0, so the change then also saves each topic's own value.
+ * A write block of the kind `size` sets max.message.bytes to 0, so the change then also saves each topic's own value.
  */
 const beginMove = (now: Survey): Partial<PairRecord> | null => {
   const { to } = getPair(now)

@@ -1,5 +1,5 @@
-// The steps of a failover or failback that wait for the mirror (MirrorMaker 2) and then note where each log ends. The
-// clients move from the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
+// The steps of a failover or failback that wait for the mirror and then note where each log ends. The clients move from
+// the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
 //
 // In a planned failover or a failback, the steps run in this order:
 // 1. `waitUntilCaughtUp` waits until the mirror is only seconds behind. Then another step blocks writes to the source.
@@ -10,8 +10,7 @@
 //
 // An unplanned failover cannot wait for its source, and runs only `recordCut`.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
 import { type Decision, decide, type Step, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { findEndOffset, listUncopiedPartitions } from '../../judgement/guards/pair.ts'

@@ -1,14 +1,13 @@
-// Moves the consumer groups in a failover or failback, from the source cluster to the target cluster. The mirror
-// (MirrorMaker 2) gives each record another offset on the target, so the committed offsets must be translated.
-// `findPositions` finds the offset at which each group continues, and `setGroups` commits it.
+// Moves the consumer groups in a failover or failback, from the source cluster to the target cluster. The mirror gives
+// each record another offset on the target, so the committed offsets must be translated. `findPositions` finds the
+// offset at which each group continues, and `setGroups` commits it.
 //
 // To translate an offset, kdr takes a "bookmark": hashes of the last records that the group has read. It then looks for
 // the same records on the target. If it cannot find the exact place, it chooses an earlier one. So a group may read
 // records twice, but never skips any. A position's `reread` says how many records the group may read twice.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
-// cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
+// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, decide, perform, type Step } from '../../engine/step.ts'
@@ -48,9 +47,8 @@ export interface MovedPositions {
 }
 
 /**
- * Corrects the groups' positions in a failback for the "stranded" records, which the old primary got but the mirror
- * never copied. The failback has "replayed" them, which means that it has appended them to the standby. So the two logs
- * have them in different places:
+ * Corrects the groups' positions in a failback for the stranded records. The failback has appended them to the standby.
+ * So the two logs have them in different places:
  *
  * - old primary: old records, stranded records, new records (copied back from the standby)
  * - standby: old records, some new records, stranded records, more new records

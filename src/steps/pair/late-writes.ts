@@ -1,15 +1,13 @@
 // Finds "late writes" after a failback: records that producers wrote to the old primary although it was not active yet.
 //
-// A failback first lets the reverse mirror (MirrorMaker 2) copy the standby's new records back to the primary. The
-// mirror must be able to write there, so only ACLs can keep producers out, and ACLs do not stop super users. The
-// consumer groups continue after all copied records, so they would never read a producer's record that lies between the
-// copies.
+// A failback first lets the reverse mirror copy the standby's new records back to the primary. The mirror must be able
+// to write there, so only ACLs can keep producers out, and ACLs do not stop super users. The consumer groups continue
+// after all copied records, so they would never read a producer's record that lies between the copies.
 //
 // `listCopiedBack` notes which offsets of the primary only the mirror should have written. `findLateWrites` then
 // compares the records at these offsets with those of the standby.
 //
-// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey (one reading of the
-// state) of the primary.
+// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey of the primary.
 
 import { maxOffset } from '../../backup/offsets.ts'
 import { compact } from '../../collections.ts'

@@ -1,5 +1,4 @@
-// The steps of a failover or failback that stop, "seed" and start the mirror (MirrorMaker 2). To seed a mirror is to
-// set the offsets from which it copies.
+// The steps of a failover or failback that stop, seed and start the mirror.
 //
 // The clients move from the source cluster to the target cluster. The `incoming` mirror copies in that direction, and
 // the `outgoing` mirror copies back. The parameter `which` selects one of the two.
@@ -10,8 +9,8 @@
 //   config topic, so that it copies nothing even if a reboot or another MirrorMaker starts it.
 // - With a `manual` mirror, kdr asks the operator.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
+// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
 import { compact } from '../../collections.ts'
 import { act, type Guard, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { hasCode } from '../../errors.ts'

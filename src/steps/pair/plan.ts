@@ -2,13 +2,10 @@
 // unplanned failover, `forecastLoss` finds what the standby lacks, and `acceptFailoverLoss` asks the operator to accept
 // that.
 //
-// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster, which
-// the code also calls `from` and `to`. The `incoming` mirror (MirrorMaker 2) copies in that direction, and the
-// `outgoing` mirror copies back. The "switch" is the moment at which the target becomes the active cluster.
+// The code also calls the source and the target of a move `from` and `to`.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
-// cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
+// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -269,9 +266,7 @@ const describeLastCopy = ({ at, copiedAt, by }: LossForecast): string =>
     ? 'kdr cannot tell when the mirror last copied a record'
     : `the newest mirrored ${by} is of ${formatInstant(copiedAt)}, ${formatDuration(Math.max(0, at - copiedAt))} ago`
 
-/**
- * The ways in which kdr finds a group's position on the standby. A bookmark is a position that `kdr protect` has saved.
- */
+/** The ways in which kdr finds a group's position on the standby. */
 const METHOD_NAMES = {
   bookmark: 'its bookmark',
   checkpoint: "MirrorMaker's checkpoint",

@@ -1,6 +1,5 @@
-// Replays the "stranded" records during a failback. These are the records that only the old primary has, because the
-// mirror (MirrorMaker 2) had not copied them before the failover. To replay them is to append them to the standby, with
-// their partition and timestamp, so that the consumers get them there.
+// Replays the stranded records during a failback. It appends them to the standby, with their partition and timestamp,
+// so that the consumers get them there.
 //
 // Each replayed record gets a header with its offset on the old primary. The mirror that copies the standby back to the
 // primary recognises this header, and skips the record.
@@ -11,8 +10,8 @@
 // 3. In a compacted topic, a producer may write a newer value for a key just before kdr replays the old one. kdr then
 //    writes the newer value again, so that compaction keeps it.
 //
-// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey (one reading of the
-// state) of the primary. `getPairRecord(now)` is the state of the failback, which kdr stores on both clusters.
+// In a failback, the `source` is the standby, and the `target` is the primary. `now` is a survey of the primary.
+// `getPairRecord(now)` is the state of the failback, which kdr stores on both clusters.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'

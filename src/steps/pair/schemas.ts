@@ -2,8 +2,7 @@
 // target cluster that they move to.
 //
 // kdr takes the schemas from two places: from the source or its backup, and from the copy of the schemas topic that
-// MirrorMaker 2 (the `incoming` mirror) has made on the target. It copies them before the "switch", which is the moment
-// at which the target becomes the active cluster.
+// MirrorMaker 2 (the `incoming` mirror) has made on the target. It copies them before the switch.
 
 import { onCode } from '../../errors.ts'
 import { getPair, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'

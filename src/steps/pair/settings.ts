@@ -4,9 +4,8 @@
 // The clients move from the source cluster to the target cluster, and the `incoming` mirror copies in that direction.
 // kdr reads the settings from the source if it answers, and otherwise from the source's newest backup.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target
-// cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source. A step's
+// `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 
 import { captureClusterMetadata } from '../../backup/create/cluster-metadata.ts'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'

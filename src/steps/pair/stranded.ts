@@ -1,14 +1,11 @@
-// The first part of a failback. It finds the "stranded" records, and saves them as an archive before anything else
-// happens to either cluster. These are the records that the old primary has, but that the mirror (MirrorMaker 2) had
-// not copied to the standby before the failover. A later step "replays" them, which means that it appends them to the
-// standby.
+// The first part of a failback. It finds the stranded records, and saves them as an archive before anything else
+// happens to either cluster. A later step replays them.
 //
 // A failback moves the clients from the standby (the `source`) to the primary (the `target`). So `incoming` is the
 // reverse mirror, which copies to the primary, and `outgoing` is the forward mirror, which copies to the standby.
 //
-// `now` is a survey (one reading of the state) of the primary. `getPairRecord(now)` is the state that the failover has
-// stored on both clusters. A step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with
-// the target cluster.
+// `now` is a survey of the primary. `getPairRecord(now)` is the state that the failover has stored on both clusters. A
+// step's `resolve` returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { createHash } from 'node:crypto'
 import { maxOffset } from '../../backup/offsets.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'

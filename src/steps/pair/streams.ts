@@ -1,9 +1,9 @@
 // Finds the Kafka Streams applications whose state may be wrong after a failover or failback. An application rebuilds
 // its state from its changelog topics. That state is right only if the changelogs and the committed offsets of the
-// input topics are from the same moment, and the mirror (MirrorMaker 2) copies each of them separately.
+// input topics are from the same moment, and the mirror copies each of them separately.
 //
 // The clients move from the `source` cluster to the cluster `to`, and the `incoming` mirror copies in that direction.
-// `now` is a survey (one reading of the state) of the cluster that they move to.
+// `now` is a survey of the cluster that they move to.
 import { isChangelogTopic, isRepartitionTopic } from '../../backup/topic-selection.ts'
 import { groupBy, unique } from '../../collections.ts'
 import { getPair, getPairRecord, listMovedTopics, listTopicsOf } from '../../judgement/pair.ts'
@@ -23,8 +23,7 @@ import { listOpenState } from '../restore/consistency.ts'
 export const listInexactApplications = (now: Survey, groups: readonly Pick<RereadForecast, 'group' | 'reread'>[]) => {
   const { source, incoming, isPlanned, to, settings } = getPair(now)
   const moved = listMovedTopics(now)
-  // A topic is not fully mirrored if it has "stranded" records, which the standby never got before an unplanned
-  // failover. That matters only when the clients return to the primary.
+  // A topic is not fully mirrored if it has stranded records. That matters only when the clients return to the primary.
   const primaryPartitions = to.alias === settings.primary.alias ? (getPairRecord(now).stranded?.partitions ?? []) : []
   const isFullyMirrored = (topic: string) =>
     moved.includes(topic) && !primaryPartitions.some((row) => row.topic === topic && row.count > 0)

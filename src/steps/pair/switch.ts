@@ -4,14 +4,12 @@
 // 2. `verifyMove` checks that the target serves, and that the source takes no writes.
 // 3. `finishMove` marks the move as finished, and `reportMove` lists what is left for the operator.
 //
-// A failover or failback is called a "move". It takes the clients from the source cluster to the target cluster, which
-// the code also calls `from` and `to`. The `incoming` mirror (MirrorMaker 2) copies in that direction, and the
-// `outgoing` mirror copies back. Until the switch, a "write block" keeps applications from writing to the target.
-// Messages call that block the fence.
+// The code also calls the source and the target of a move `from` and `to`. Until the switch, a write block keeps
+// applications from writing to the target. Messages call that block the fence.
 //
-// In the code, `now` is a survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of
-// the source. `getPairRecord(now)` is the state of the move, which kdr stores on both clusters. A step's `resolve`
-// returns the step's data as `{ target: … }`, which has nothing to do with the target cluster.
+// In the code, `now` is a survey of the target cluster, and `getPair(now).source` is that of the source.
+// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters. A step's `resolve` returns the
+// step's data as `{ target: … }`, which has nothing to do with the target cluster.
 import { compact, sumBy, unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step, verify } from '../../engine/step.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -117,8 +115,8 @@ export const switchActiveSide = (move: PairMove, cut: Decision<MoveCut>): Step =
   const toSwitched = (now: Survey): Partial<PairRecord> | null => {
     if (hasSwitched(now)) return null
     const unplanned = move.kind === 'failover'
-    // A failback keeps its findings about the "stranded" records, which the standby never got before the failover,
-    // because its report needs them. A failover clears the findings of the last failback.
+    // A failback keeps its findings about the stranded records, because its report needs them. A failover clears the
+    // findings of the last failback.
     const findings =
       move.kind === 'failback'
         ? { copiedBack: listCopiedBack(move, now, cut.value().partitions) }

@@ -1,7 +1,7 @@
 // Checks for open transactions on the cluster to which a failover or failback takes the clients. A read_committed
 // consumer cannot read past the start of an open transaction (the last stable offset).
 //
-// `now` and `initial` are surveys, which are readings of that cluster's state.
+// `now` and `initial` are surveys of that cluster.
 import { inspect, type Step } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getPair, listPairTopics } from '../../judgement/pair.ts'

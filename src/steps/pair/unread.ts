@@ -1,12 +1,12 @@
 // Proves that a planned failover or a failback loses nothing. The clients move from the source cluster to the target
-// cluster, so the target must have every record that a consumer group has not read yet. A mirror (MirrorMaker 2) can
-// leave records out, so kdr reads these records on the source and looks for each of them on the target.
+// cluster, so the target must have every record that a consumer group has not read yet. A mirror can leave records out,
+// so kdr reads these records on the source and looks for each of them on the target.
 //
 // kdr compares most of the records before it blocks writes to the source, so that producers wait less. It compares the
 // rest after the mirror has stopped.
 //
-// A `log` is a partition on the source, and its `copy` is that partition on the target. `now` is a survey (one reading
-// of the state) of the target, and `getPair(now).source` is that of the source.
+// A `log` is a partition on the source, and its `copy` is that partition on the target. `now` is a survey of the
+// target, and `getPair(now).source` is that of the source.
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { sumBy } from '../../collections.ts'
 import { type Decision, decide, type Guard } from '../../engine/step.ts'
@@ -96,8 +96,8 @@ export const compareUnread = async (
   // cluster.
   const cutEnds = new PartitionMap(cut.map((row) => [row, row.end]))
 
-  // Skip the "stranded" records, which an earlier failover left only on the primary. The failback has either appended
-  // them to the standby at other offsets, or left them out on purpose.
+  // Skip the stranded records of an earlier failover. The failback has either appended them to the standby at other
+  // offsets, or left them out on purpose.
   const strandedPartitions = source.alias === pair.settings.primary.alias ? (stranded?.partitions ?? []) : []
   const leftOut = new PartitionMap(strandedPartitions.map((row) => [row, row.ranges]))
   const measure = { done: 0, total: partitions.length, unit: 'partitions' }

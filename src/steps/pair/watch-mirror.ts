@@ -2,9 +2,9 @@
 // offsets at which kdr told it to begin, and no others. If its target gets more records than that, it is copying old
 // records back to where they came from.
 //
-// `which` selects one of the two mirrors (MirrorMaker 2) between the clusters. In this file, the "source" is the
-// cluster that this mirror reads, and the "target" is the one that it writes. A `log` is a partition on the source, and
-// its `copy` is on the target. A survey is one reading of the clusters' state.
+// `which` selects one of the two mirrors between the clusters. In this file, the "source" is the cluster that this
+// mirror reads, and the "target" is the one that it writes. A `log` is a partition on the source, and its `copy` is on
+// the target.
 import { compact, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'

@@ -4,12 +4,12 @@
 // - `size` sets max.message.bytes to 0;
 // - `stop` relies on the operator to stop the producers.
 //
-// In an unplanned failover, kdr can also keep the source's brokers stopped, which it calls to "hold" them. If it can
-// neither block nor hold the source, the operator must accept that both clusters may take writes.
+// In an unplanned failover, kdr can also hold the source's brokers. If it can neither block nor hold the source, the
+// operator must accept that both clusters may take writes.
 //
 // The clients move from the source cluster to the target cluster; `move.incoming` has both. In the code, `now` is a
-// survey (one reading of the state) of the target cluster, and `getPair(now).source` is that of the source.
-// `getPairRecord(now)` is the state of the move, which kdr stores on both clusters.
+// survey of the target cluster, and `getPair(now).source` is that of the source. `getPairRecord(now)` is the state of
+// the move, which kdr stores on both clusters.
 import { pick, unique } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError, onCode } from '../../errors.ts'

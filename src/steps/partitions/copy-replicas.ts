@@ -4,8 +4,7 @@
 // A failed copy does not end the run. Instead, kdr later refuses to start the broker that lacks the records and names
 // the cause, and the operator can force that start.
 //
-// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
-// brokers' disks (see replica-disks.ts).
+// `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts).
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'

@@ -5,8 +5,8 @@
 // 3. requests the election, while the topic's unclean.leader.election.enable stays off;
 // 4. restores the old order.
 //
-// A survey (`now`) is one reading of the cluster's state. `disks` has what the run has read of the replicas on the
-// brokers' disks (see replica-disks.ts). A partition is "endangered" if a broker would lead it without all its records.
+// `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts). A partition is
+// "endangered" if a broker would lead it without all its records.
 
 import { compact, sumBy } from '../../collections.ts'
 import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'

@@ -5,8 +5,7 @@
 // 3. `requirePartitionLeaders` stops the run if a partition is left without a leader.
 // 4. `checkHangingTransactions` looks for transactions that the loss has left open.
 //
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. The brokers in
-// `gone` are those that the operator has given up.
+// The brokers in `gone` are those that the operator has given up.
 
 import { compact } from '../../collections.ts'
 import {

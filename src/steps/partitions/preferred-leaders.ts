@@ -1,8 +1,6 @@
 // Elects the preferred leaders, in batches. A broker writes a file for each partition that it begins to lead, one after
 // the other, and clients have to wait for that. If thousands of partitions were elected at once, they would be
 // unavailable for half a minute.
-//
-// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact, unique } from '../../collections.ts'
 import { act, nothingUnless, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'

@@ -2,9 +2,7 @@
 // also handles reassignments that were already running: kdr waits for those that move replicas off a lost broker, and
 // cancels those that can never end.
 //
-// A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
-// A survey is "projected" if a dry run has only predicted it. `gone` lists the brokers that the operator has given up,
-// which the texts also call lost.
+// `gone` lists the brokers that the operator has given up, which the texts also call lost.
 
 import { unique } from '../../collections.ts'
 import {

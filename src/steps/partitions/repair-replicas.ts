@@ -3,8 +3,7 @@
 // - `restartDeadCleaners` makes a broker start its log cleaner again.
 // - `fetchReplicasAgain` removes a replica from a partition and adds it back, so that the broker copies it again.
 //
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A "copy" is the
-// log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
+// A "copy" is the log that one broker has of a partition, and a "refetch" is the planned deletion of such copies.
 
 import { compact } from '../../collections.ts'
 import { act, type Decision, doneWith, type Guard, nothingUnless, type Step } from '../../engine/step.ts'

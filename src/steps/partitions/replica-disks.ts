@@ -8,9 +8,7 @@
 //
 // Listings are cached, but not journalled. A resumed run lists again, because the operator may have repaired a disk.
 //
-// A guard is a safety check that can refuse a step just before it acts. A survey is one reading of the cluster's state,
-// and is "projected" if a dry run has only predicted it. A "copy" is one broker's log of a partition. An "incarnation"
-// is one life of a node's process, container or pod.
+// A "copy" is one broker's log of a partition.
 import { compact, pushToGroup, unique } from '../../collections.ts'
 import type { FailedReads } from '../../engine/step/fields.ts'
 import { type Decision, decide } from '../../engine/step.ts'

@@ -1,7 +1,5 @@
 // Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set. At the end it
 // removes its own and restores the old values. If kdr crashes before that, a later run removes them.
-//
-// A survey is one reading of the cluster's state.
 import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'

@@ -1,7 +1,5 @@
 // Switches unclean election off before brokers start. While it is on, a stale replica that starts first may be elected,
 // and records that only other replicas have are deleted (KIP-106).
-//
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { unique } from '../../collections.ts'
 import { act, type Decision, decide, doneWith, inspect, type Step } from '../../engine/step.ts'
 import { findMissedFact, findUnknownStatus, isBrokerUp } from '../../judgement/brokers/status.ts'

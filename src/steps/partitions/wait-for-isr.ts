@@ -3,8 +3,8 @@
 // 2. If a stalled replica has a known cause, end the wait and journal a repair plan.
 // 3. Repair the cause (lift a throttle, move leadership, or fetch the replica again), and begin the next round.
 //
-// A survey is one reading of the cluster's state. A "refetch" is the deletion of a replica, so that its broker fetches
-// it again. A `fatalReason` in a step's progress ends the wait with a failure.
+// A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a step's progress
+// ends the wait with a failure.
 
 import { compact, unique } from '../../collections.ts'
 import {

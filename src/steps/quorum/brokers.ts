@@ -2,8 +2,7 @@
 // the quorum belongs to the brokers' cluster, wait until the running brokers have registered again, and start the
 // brokers that are down.
 //
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. `disks` has
-// what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
+// `disks` has what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
 
 import { unique } from '../../collections.ts'
 import { doneWith } from '../../engine/step/facts.ts'

@@ -169,7 +169,7 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
       const now = await world.survey()
       const quorum = getQuorumStatus(now)
-      // A dry run has only predicted ("projected") the quorum, and so cannot read from it.
+      // A dry run has only projected the quorum, and so cannot read from it.
       if (isProjected(now) || !quorum.known || quorum.value.hasQuorum !== true)
         return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)

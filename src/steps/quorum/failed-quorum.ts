@@ -1,7 +1,5 @@
 // The first step of a quorum recovery. It decides once which quorum has failed, which nodes are broken, and which
 // "case" this is: the kind of failure, which selects the repair. Later steps read that decision.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { type Decision, decide, type Step, type StepResolution, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'

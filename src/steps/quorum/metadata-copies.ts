@@ -1,8 +1,6 @@
 // Reads the copies of the KRaft metadata log on all controllers and brokers, and plans the rebuild of the quorum from
 // them (see rebuild-quorum.ts). kdr does this twice. The first time, the nodes still run, so that any obstacle shows
 // before kdr stops them. The second time, the controllers are stopped and the copies no longer change.
-//
-// A survey (`now`) is one reading of the cluster's state. It is "projected" if a dry run has only predicted it.
 import { compact } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'

@@ -7,8 +7,7 @@
 // If a run is interrupted during step 3, some controllers have the copy with the later epoch. The next run then chooses
 // one of those as the best copy.
 //
-// A survey is one reading of the cluster's state. It is "projected" if a dry run has only predicted it. A "held" node
-// is one that kdr keeps stopped, and a "set" is a StatefulSet.
+// A "set" is a StatefulSet.
 //
 // The "seal" consists of the records that kdr appends to the copy in step 3. Their later epoch keeps every old
 // controller from leading the new quorum. They may also take replicas that lack records out of the ISR, and switch

@@ -4,8 +4,7 @@
 // kdr refuses to stop or start a node that has restarted since kdr last read its state. It never formats the empty disk
 // of a controller itself: it tells the operator when that is safe, and prints the command.
 //
-// A survey (`now`) is one reading of the cluster's state. The field `member` is the name of a node. The "late" nodes
-// are combined nodes that lack records of other brokers.
+// The field `member` is the name of a node. The "late" nodes are combined nodes that lack records of other brokers.
 import { compact } from '../../collections.ts'
 import { type RunbookPart, type Step, type StepProgress, type StepResolution, waitFor } from '../../engine/step.ts'
 import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
@@ -293,8 +292,8 @@ const resolveNodeStart = (
         refusal?.because ??
         `${member} has an empty disk, and no majority has the committed log yet: do not format the disk`,
     }
-  // In a dry run the majority is only predicted ("projected"), so do not refuse. The refusal would keep an unattended
-  // run from starting that majority, and would tell the operator too early that formatting is safe.
+  // In a dry run the majority is only projected, so do not refuse. The refusal would keep an unattended run from
+  // starting that majority, and would tell the operator too early that formatting is safe.
   if (isProjected(now)) return { target }
 
   return {

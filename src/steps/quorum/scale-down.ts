@@ -1,8 +1,6 @@
 // Stops brokers and ZooKeeper on Kubernetes, so that a ZooKeeper snapshot can be installed. A StatefulSet restarts
 // every stopped pod, so kdr scales the StatefulSets to 0, and then inspects their unmounted disks. Later steps start
 // the nodes one by one, which scales the StatefulSets up again.
-//
-// A survey is one reading of the cluster's state.
 
 import { doneWith } from '../../engine/step/facts.ts'
 import { act, type Decision, type Step, type StepResolution } from '../../engine/step.ts'

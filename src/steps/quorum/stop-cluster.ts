@@ -1,9 +1,6 @@
 // Stops the whole cluster, so that ZooKeeper's metadata can be replaced with a snapshot. No node may elect a leader or
 // register meanwhile. This file finds what must stop, and stops single nodes; scale-down.ts handles StatefulSets, and
 // brokers.ts starts the brokers again.
-//
-// A guard is a safety check that can refuse a step just before it acts. A survey (`now`) is one reading of the
-// cluster's state.
 
 import {
   type Decision,

@@ -1,8 +1,7 @@
 // Repairs quorum nodes whose data cannot be used: those that exit because it is corrupt, and ZooKeeper nodes that serve
 // an empty tree or another cluster. kdr moves such data aside and deletes nothing.
 //
-// A survey is one reading of the cluster's state. `version-2` is the folder in which ZooKeeper keeps its snapshots and
-// transaction logs.
+// `version-2` is the folder in which ZooKeeper keeps its snapshots and transaction logs.
 
 import { compact } from '../../collections.ts'
 import {

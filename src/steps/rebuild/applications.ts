@@ -5,8 +5,6 @@
 //
 // An application's `savedReplicas` field is the number of instances that it had when kdr stopped it. A "pattern"
 // is an entry of the configuration that selects several applications.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { groupBy, pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, doneWith, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -412,9 +410,8 @@ const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplicati
   projectApplication(now, name, { replicas, savedReplicas: null, ready: known(replicas, 'projected') })
 
 /**
- * Returns a copy of `world` (the step's access to the cluster) whose surveys always include this application. A
- * workload that the rebuild has created may not use Kafka, and once it runs, the platform lists it only when asked for
- * it by name.
+ * Returns a copy of `world` whose surveys always include this application. A workload that the rebuild has created may
+ * not use Kafka, and once it runs, the platform lists it only when asked for it by name.
  */
 const withNamedApplication = (world: WriteWorld, name: string, signal: AbortSignal): WriteWorld => ({
   ...world,

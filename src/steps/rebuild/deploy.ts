@@ -1,8 +1,8 @@
 // Rebuilds a lost cluster from its deployment files, and waits until the new quorum has a leader and every broker is
 // registered.
 //
-// A survey is one reading of the cluster's state. Its part `refusal` says whether the brokers reject kdr's login (see
-// refused-login.ts). That has nothing to do with the refusal of a guard, which is a safety check before a change.
+// A survey's part `refusal` says whether the brokers reject kdr's login (see refused-login.ts). That has nothing to do
+// with the refusal of a guard.
 
 import { compact, omitUndefined } from '../../collections.ts'
 import {

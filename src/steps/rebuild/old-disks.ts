@@ -1,8 +1,6 @@
 // Deals with broker disks that are left after a complete loss. They may be only an old copy, such as a restored
 // snapshot. If the backup has all their records and more, kdr moves their data aside and restores the backup. Otherwise
 // the cluster must be recovered from these disks.
-//
-// A survey is one reading of the cluster's state. In a dry run, parts of it are "projected": predicted instead of read.
 import { type BackedUpLogs, type NewestBackupFinder, toBackedUpLogs } from '../../backup/choose/newest-logs.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import { compact, joinTruncated } from '../../collections.ts'

@@ -1,7 +1,5 @@
 // The steps that restore two things which no deployment file has: SCRAM users, and broker settings that were changed at
 // run time. The users' passwords come from kdr's configuration: Kafka does not reveal them, so no backup has them.
-//
-// A survey is one reading of the cluster's state.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { unique } from '../../collections.ts'

@@ -6,8 +6,6 @@
 //
 // A "manifest" here is an export of the schemas, which may include the raw records of the registry's topic. An
 // instance's `held` schemas are those in its memory.
-//
-// A survey is one reading of the cluster's state.
 
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
 import { compact, unique } from '../../collections.ts'

@@ -175,8 +175,7 @@ export const listRecordShortfalls = ({ schemas }: Survey) =>
 
 /**
  * Builds the check for a run that does not recover the registry itself. It works even if no instance answers.
- * `listTopics` returns the topics to sample, or null for all. The step adds its result to the survey (kdr's reading of
- * the cluster's state) as `schemas`.
+ * `listTopics` returns the topics to sample, or null for all. The step adds its result to the survey as `schemas`.
  */
 export const checkRestoredSchemas = (
   load: SavedSchemasLoader,

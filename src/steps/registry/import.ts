@@ -5,8 +5,8 @@
 // 2. Register every version with its old id, referenced schemas first. Then apply deletions and settings.
 // 3. Leave mode IMPORT, because clients cannot register schemas in it.
 //
-// A survey is one reading of the cluster's state. In it, `stored` has the contents of the registry's topic. The `safe`
-// schemas of an incident are those of the manifest.
+// In a survey, `stored` has the contents of the registry's topic. The `safe` schemas of an incident are those of the
+// manifest.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
 import { unique } from '../../collections.ts'
 import { nothingUnless } from '../../engine/step/facts.ts'

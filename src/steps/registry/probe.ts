@@ -86,7 +86,7 @@ const probeWrites = async (
 
 /**
  * Builds the step. `file` is an export of the schemas to compare with, if there is one. The step adds its result to the
- * survey (kdr's reading of the cluster's state) as `schemas`.
+ * survey as `schemas`.
  */
 export const probeSchemaRegistry = (
   file: SchemaManifestFile | null,

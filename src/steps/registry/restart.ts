@@ -2,9 +2,9 @@
 // checks come first: that Kafka has what a registry needs to start, and that no two instances advertise the same URL,
 // which no restart would repair.
 //
-// A survey is one reading of the cluster's state. In its view of the registry, `stored` has the schemas in the
-// registry's topic, and `identities` has the instances in the registry's group with their advertised URLs. An instance
-// `reads` if it answers read requests, and `held` has the schemas in its memory.
+// In a survey's view of the registry, `stored` has the schemas in the registry's topic, and `identities` has the
+// instances in the registry's group with their advertised URLs. An instance `reads` if it answers read requests, and
+// `held` has the schemas in its memory.
 
 import { unique } from '../../collections.ts'
 import { nothingUnless } from '../../engine/step/facts.ts'

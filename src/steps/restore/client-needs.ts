@@ -1,7 +1,6 @@
 // Builds the list of things that the operator must do for the clients of a rebuilt cluster: what to stop or empty
 // before the restored topics are opened to clients, and what to restart or check afterwards. A run shows the list
-// before it loads the records, and updates it for its final summary. "The fence" is the restore's DENY ACLs, which keep
-// clients out of a topic until it is restored (see fence.ts).
+// before it loads the records, and updates it for its final summary.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'

@@ -1,11 +1,6 @@
 // Finds the topics that a client has created or written to before kdr had loaded their records, so that the restore can
 // go on without them. They are restored later (see replace-written.ts). kdr finds them from the records in the cluster,
 // so a resumed run finds the same topics. A client's record after the last restored one of its partition does no harm.
-//
-// "Filler" is the empty records that kdr writes to advance a partition to the offset of its first restored record (see
-// load.ts).
-//
-// A stage is a set of topics that are restored together.
 
 import { maxOffset, minOffset } from '../../backup/offsets.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
@@ -155,9 +150,7 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
     if (topics.some((topic) => !excluded.has(topic))) excluded = new Set([...excluded, ...topics])
   }
 
-  /**
-   * Takes the topics that a client has used out of the plan. `now` is a survey (one reading of the cluster's state).
-   */
+  /** Takes the topics that a client has used out of the plan. */
   const check: ClientWriteWatch['check'] = async (now, world, signal) => {
     // Once the step `written` has journalled the topics, the list is final.
     if (written.valueOrNull() !== null) return

@@ -3,8 +3,6 @@
 //    have in them.
 // 2. The guard `refuseRunningClients` refuses each change while a client uses one of these topics.
 // 3. After the load, `findEarlyReaders` names the groups that have read these topics in spite of the guard.
-//
-// A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'

@@ -4,9 +4,6 @@
 // 2. `commitGroupOffsets` commits the planned offsets.
 //
 // `repairGroupOffsets`, at the end of the file, resets groups that are beyond the end of a log.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it. The restore's fence is a set of DENY
-// ACLs that keeps clients out of topics and groups until they are restored.
 
 import { type GroupBackup, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'

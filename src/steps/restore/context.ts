@@ -1,13 +1,9 @@
 // The types and helpers that all steps of a restore share: its options and the results of its first steps
 // (`RestoreContext`), access to the backup's archives, and functions that read how far each partition is loaded.
 //
-// A "chain" is a full backup with the incremental backups after it. "Stored" means in the backup, and "target" means in
-// the cluster that is restored. The "plan" lists the topics and partitions to restore, and the "load" writes their
-// records. A partition's `base` is the offset that its first restored record gets. To reach it, kdr writes empty
-// records ("filler") and deletes them again.
-//
-// A survey is one reading of the cluster's state. A guard is a safety check that can refuse a step just before it acts.
-// A stage is a set of topics that are restored together.
+// "Stored" means in the backup, and "target" means in the cluster that is restored. The "plan" lists the topics and
+// partitions to restore, and the "load" writes their records. A partition's `base` is the offset that its first
+// restored record gets. To reach it, kdr writes filler records and deletes them again.
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import {
   type ArchiveSource,

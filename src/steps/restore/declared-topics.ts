@@ -59,10 +59,7 @@ const toTarget = (declared: DeclaredTopics, managed: boolean, topics: readonly s
   command: formatManageCommand(declared, managed ? 'manage' : 'unmanage', topics),
 })
 
-/**
- * Wraps a step's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown.
- * `now` is a survey (one reading of the cluster's state).
- */
+/** Wraps a step's `resolve`, so that it runs only if an operator manages topics, and retries while that is unknown. */
 const resolveDeclared =
   <T>(resolve: (now: Survey, declared: DeclaredTopics, world: ReadWorld) => Promise<StepResolution<T>>) =>
   async (world: ReadWorld): Promise<StepResolution<T>> => {

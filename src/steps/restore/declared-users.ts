@@ -1,8 +1,6 @@
 // Handles restored ACLs, quotas and SCRAM users in a cluster with Strimzi's user operator, which deletes all that no
 // Kubernetes resource declares. kdr reports the ones that will be deleted, with manifests that would keep them. It
 // verifies the others after the next "turn" (periodic reconciliation) of the user operator and the topic operator.
-//
-// A survey is one reading of the cluster's state.
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { compact, unique } from '../../collections.ts'
 import { type Step, waitFor } from '../../engine/step.ts'

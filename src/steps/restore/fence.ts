@@ -1,14 +1,11 @@
-// The steps of the restore's fence, which is a set of DENY ACLs that keep clients out of topics and groups until these
-// are restored. To "raise" the fence is to create the ACLs, and to "lift" it is to delete them. `createClientFence`
-// builds the steps:
+// The steps of the restore's fence. To "raise" the fence is to create the ACLs, and to "lift" it is to delete them.
+// `createClientFence` builds the steps:
 // 1. `plan-fence` checks whether the cluster can have a fence.
 // 2. `fence-clients` raises it, once in a run (see raise-fence.ts).
 // 3. `record-fence` records the end offsets, so that kdr can later tell whether a client got through.
 // 4. Later steps lift the fence from the topics and groups that are ready.
 //
 // If a run stops, the fence stays, because clients would write into half-loaded topics. A later run lifts it.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import { act, createReceipt, type Decision, decide, perform, type Receipt, type Step } from '../../engine/step.ts'
@@ -168,8 +165,7 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
 
   const restoredAcls = await readRestoredAcls(source, world, topics)
 
-  // In a dry run the survey may be "projected", which means predicted. Its brokers cannot be asked then, and only ACLs
-  // show that the cluster has an authorizer.
+  // The brokers of a projected survey cannot be asked, and only ACLs show that the cluster has an authorizer.
   if (isProjected(now) && restoredAcls.length + liveAcls.value.length === 0)
     return planNoFence('kdr sees whether there is an authorizer once the brokers answer', false)
   if (!isProjected(now) && !(await mayCreateAcls(world)))

@@ -51,7 +51,6 @@ import { toTopicAlias } from './try-replacement.ts'
 
 interface FitRequest {
   readonly options: RestoreOptions
-  /** The survey, which is one reading of the cluster's state. */
   readonly now: Survey
   /** The plan for a cluster that accepts every setting. */
   readonly plan: RestorePlan

@@ -1,9 +1,8 @@
 // The steps of a restore that write to the partitions: first `preserveOffsets`, then `loadRecords`. The records are
-// loaded by this process, or shared among several processes ("shards").
+// loaded by this process, or shared among several processes.
 //
-// To preserve offsets, kdr fills each partition with empty records ("filler") up to the offset that its first record
-// had in the backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old
-// offset.
+// To preserve offsets, kdr fills each partition with filler records up to the offset that its first record had in the
+// backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset.
 
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
@@ -82,10 +81,7 @@ const assertOnlyFiller = async (
   }
 }
 
-/**
- * Returns a copy of `world` (the step's access to the cluster) that uses the kind of producer which the cluster is
- * known to accept.
- */
+/** Returns a copy of `world` that uses the kind of producer which the cluster is known to accept. */
 const withPlannedProducer = (world: WriteWorld, { plan }: RestoreContext): WriteWorld => {
   const { restore } = world.change
   const producer = (signal: AbortSignal) => restore.producer(signal, plan.value().producer)

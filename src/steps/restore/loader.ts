@@ -4,8 +4,6 @@
 // 1. Wait until the followers have every record that the leaders have.
 // 2. Read the end offset of each partition, and check that its records are those of the backup.
 // 3. Load the remaining records from there, `_schemas` first.
-//
-// A survey is one reading of the cluster's state.
 import { estimateFeedMemory, openPartitionFeed } from '../../backup/restore/batch-feed.ts'
 import { keepBoundaryRecords, readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'

@@ -1,6 +1,5 @@
 // The steps that open restored topics and groups to their clients, and the steps for those that must stay closed
-// because a client came too early. To "open" is to lift the restore's fence (its DENY ACLs) and announce that clients
-// may start. `findNextWork` in topic-states.ts decides what is ready.
+// because a client came too early. `findNextWork` in topic-states.ts decides what is ready.
 //
 // The steps read these lists from `next`:
 // - `usable` has the topics and groups that clients may use by now.

@@ -1,8 +1,5 @@
-// The step that decides in which order a restore loads its topics. Topics that are loaded and opened together form a
-// "stage" (see stages.ts). The decision also records what later steps must know about clients: which topics the
-// restore's fence protects, and which belong to Kafka Streams or Kafka Connect.
-//
-// A decision is a step's result that the journal keeps for later steps.
+// The step that decides in which order a restore loads its topics. The decision also records what later steps must know
+// about clients: which topics the restore's fence protects, and which belong to Kafka Streams or Kafka Connect.
 
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
@@ -90,8 +87,8 @@ export const readTopicCopies = async (
 }
 
 /**
- * Creates the fence (DENY ACLs that keep clients out) for the topics that `coverage` lists as still to be restored, and
- * for their groups. `whole` is true if the cluster already has every record of the backup.
+ * Creates the fence for the topics that `coverage` lists as still to be restored, and for their groups. `whole` is true
+ * if the cluster already has every record of the backup.
  */
 export const fenceUnrestoredTopics = (
   restore: Pick<RestoreContext, 'options' | 'open' | 'chosen'>,

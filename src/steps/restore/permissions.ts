@@ -1,8 +1,6 @@
 // The steps that restore ACLs (those that deny first) and quotas, and the step that checks whether kdr itself has the
 // permissions that a restore needs. SCRAM passwords are not restored: Kafka does not reveal them, so no backup has
 // them.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import {
@@ -292,7 +290,7 @@ const listTopicNeeds = (
     (plan) => plan.records > 0 && (startsEmpty(plan) || countUnloadedRecords(now, plan) > 0n),
   )
 
-  // To preserve offsets, kdr writes empty records ("filler") up to the first offset, `base`, and deletes them again.
+  // To preserve offsets, kdr writes filler records up to the first offset, `base`, and deletes them again.
   const writesFiller = partitions.some(
     (plan) => plan.how === 'preserved' && plan.base > 0n && (startsEmpty(plan) || startsBeforeBaseOffset(now, plan)),
   )

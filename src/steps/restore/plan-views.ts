@@ -1,6 +1,6 @@
 // Functions that narrow, override and join the plan of a restore, which lists its topics and partitions. A restore can
-// run in several "stages", each with a part of the topics. Each stage gets a view of the plan that has only its own
-// topics, and the steps work on that view as they would on the whole plan.
+// run in several stages. Each stage gets a view of the plan that has only its own topics, and the steps work on that
+// view as they would on the whole plan.
 
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { groupBy, sumBy, unique } from '../../collections.ts'
@@ -10,8 +10,8 @@ import type { GroupOffsetsToRestore, GroupRestorePlan } from './consumer-groups.
 import { indexTopicPlans, type RestoreContext } from './context.ts'
 
 /**
- * Returns a `Decision` (the result of a step, as later steps read it) whose value is computed from other results. The
- * value is cached until one of those changes, because steps ask for their plan once for each topic.
+ * Returns a `Decision` whose value is computed from other results. The value is cached until one of those changes,
+ * because steps ask for their plan once for each topic.
  */
 export const deriveDecision = <const Sources extends readonly unknown[], T>(
   { step }: Pick<Decision<unknown>, 'step'>,

@@ -1,8 +1,6 @@
 // The first two steps of a restore, which find every obstacle before anything is created:
 // 1. `chooseBackupChain` opens the full backup and its incremental backups, and checks them.
 // 2. `checkRestoreTarget` compares the backup with the cluster, and plans exactly what the restore will do.
-//
-// A survey is one reading of the cluster's state.
 import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'

@@ -1,6 +1,5 @@
-// Creates and deletes the DENY ACLs of the restore's fence, which keeps clients out of topics that are not restored
-// yet. The fence must not lock out kdr itself, but brokers reveal neither kdr's principal nor their super users. So
-// `raiseClientFence`:
+// Creates and deletes the DENY ACLs of the restore's fence. The fence must not lock out kdr itself, but brokers reveal
+// neither kdr's principal nor their super users. So `raiseClientFence`:
 // 1. tries a DENY for each candidate principal on a topic name that does not exist, to see which ones stop kdr;
 // 2. creates the fence for the other principals, together with "marker" ACLs, by which any later run can tell the
 //    fence's DENY ACLs from the user's own;

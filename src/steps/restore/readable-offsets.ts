@@ -1,7 +1,5 @@
 // Waits until kdr can read the offsets of the partitions that a restore has created. A busy cluster may need minutes to
 // start hundreds of new partitions, and moves their leaders meanwhile.
-//
-// A survey is one reading of the cluster's state.
 
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { Survey } from '../../model/survey.ts'

@@ -8,9 +8,6 @@
 //
 // If a topic gets another record in the meantime, kdr leaves it out of this attempt, and the record is kept.
 // topic-states.ts says how a resumed run continues.
-//
-// A survey is one reading of the cluster's state. A decision is a step's result that the journal keeps for later steps.
-// The restore's fence is a set of DENY ACLs that keeps clients out of topics and groups until they are restored.
 
 import { appendClientWrites, getCopyChainPrefix, type TopicCopy } from '../../backup/recover/client-writes.ts'
 import { readAllSegments } from '../../backup/recover/combined-archive.ts'

@@ -55,7 +55,7 @@ const planGroups = (restore: RestoreContext, { order, clients }: StageSources): 
     // `empty` lets kdr overwrite those offsets.
     return { ...clients.value(), loaded, ...(restore.watch && { empty: loaded }) }
   }
-  /** Returns the groups that read a topic of this stage which the restore's fence (its DENY ACLs) protects. */
+  /** Returns the groups that read a topic of this stage which the restore's fence protects. */
   const listFencedGroups = () => {
     const fenced = new Set(order.value().fenced.filter(isInStage))
     return order.value().groups.flatMap(({ group, topics }) => (topics.some((each) => fenced.has(each)) ? [group] : []))

@@ -1,5 +1,4 @@
-// Splits a restore into stages, and tracks its progress across them. A stage is a set of topics that are loaded, and
-// then opened to clients, together. The order is:
+// Splits a restore into stages, and tracks its progress across them. The order is:
 // 1. Up to two early stages: the topics that `--first` names, and then the other topics that their groups read. Each of
 //    these stages is opened before the next begins.
 // 2. The main stage, with all other topics. Only this stage can be shared with other kdr processes, and its step ids

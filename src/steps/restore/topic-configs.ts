@@ -108,7 +108,7 @@ interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'>, Pick<R
   /** The beginning of the question's sentence. `change` is the outcome that the question promises. */
   readonly sentence: string
   readonly change: string
-  /** Returns the settings that the topic should have. `now` is a survey (one reading of the cluster's state). */
+  /** Returns the settings that the topic should have. */
   readonly desired: (plan: TopicRestorePlan, now: Survey) => Readonly<Record<string, string>>
   /**
    * Returns the settings that the printed command removes. They are listed separately, because the preview cannot know

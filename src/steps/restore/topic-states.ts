@@ -24,8 +24,6 @@
 // worker has written to it by then, it takes the side path even from `verified`, and kdr appends no saved record.
 //
 // Where no client may run, as in kdr backup restore, there is no side path, and a topic goes from planned to verified.
-//
-// A stage is a set of topics that are restored together.
 
 import type { TopicOrder } from '../../backup/restore/topic-order.ts'
 import { unique } from '../../collections.ts'

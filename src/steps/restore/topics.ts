@@ -1,6 +1,4 @@
 // The steps of a restore that delete the topics which the backup replaces, and create the missing topics.
-//
-// A survey is one reading of the cluster's state.
 
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'

@@ -2,7 +2,7 @@
 // to learn which settings a cluster ignores or does not let kdr change, and whether it accepts kdr's producer.
 // `runTrial`:
 // 1. applies the settings that a topic has while kdr loads its records;
-// 2. writes a record and an empty "filler" record, as kdr uses to preserve offsets, and deletes them;
+// 2. writes a record and a filler record, and deletes them;
 // 3. applies the settings of a few topics of the backup, one in each "round", and changes them back;
 // 4. removes the settings of step 1.
 //

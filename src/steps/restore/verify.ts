@@ -5,8 +5,6 @@
 // 3. `reportRestore` lists what was restored and what was not.
 //
 // A partition that cannot be read never passes. `kdr backup verify --level record` compares every record.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 
 import { type BackupMetadata, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
@@ -304,7 +302,7 @@ export const checkRestoredTopics = (
   if (loadProgress.state !== 'done')
     return { ...loadProgress, state: loadProgress.state === 'not-started' ? 'under-way' : loadProgress.state }
 
-  // kdr preserves offsets with empty records ("filler") that it deletes again. A broker crash can bring them back.
+  // kdr preserves offsets with filler records. A broker crash can bring them back.
   const [withFiller] = listPartitionsBeforeBaseOffset(restore, now)
   if (withFiller !== undefined) {
     const detail =

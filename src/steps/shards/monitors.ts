@@ -1,9 +1,8 @@
-// Monitors for a sharded restore, in which several processes each load a "shard" of the partitions (see step 8 of the
-// protocol in coordinator.ts). The coordinator, which is the process that leads the restore, follows the progress of
-// the workers by the partitions' offsets. A worker in a Kubernetes pod checks that its coordinator is still alive while
-// it waits for work.
+// Monitors for a sharded restore (see step 8 of the protocol in coordinator.ts). The coordinator follows the progress
+// of the workers by the partitions' offsets. A worker in a Kubernetes pod checks that its coordinator is still alive
+// while it waits for work.
 //
-// A survey (`now`) is one reading of the cluster's state. A parameter `at` is the present time on the monotonic clock.
+// A parameter `at` is the present time on the monotonic clock.
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { LEASE_POLL_INTERVAL_MS } from '../../backup/restore/shard-lease.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'

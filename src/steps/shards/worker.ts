@@ -1,7 +1,6 @@
-// A worker of a sharded restore, in which several processes each load a "shard" of the partitions. A worker is a
-// process that was started with a flag such as `--shard 2/4`, or a Kubernetes pod. It waits until the coordinator (the
-// process that leads the restore) has published a plan in the backup store, claims its shard, and loads that shard's
-// partitions. These are steps 4 to 7 of the protocol in coordinator.ts.
+// A worker of a sharded restore. A worker is a process that was started with a flag such as `--shard 2/4`, or a
+// Kubernetes pod. It waits until the coordinator has published a plan in the backup store, claims its shard, and loads
+// that shard's partitions. These are steps 4 to 7 of the protocol in coordinator.ts.
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { openRestoreChain } from '../../backup/restore/point-in-time.ts'

@@ -1,5 +1,5 @@
 // Finds brokers that answer much more slowly than the others, even if the platform shows their processes as healthy.
-// This runs beside a survey, which is one reading of the cluster's state.
+// This runs beside a survey.
 //
 // 1. While the survey runs, kdr pings all brokers at the same moment, in rounds.
 // 2. A ping is late if it takes both a noticeable time and a multiple of the other brokers' time in its round. A busy

@@ -1,7 +1,6 @@
-// Builds the list of brokers for a survey, which is one reading of the cluster's state. Each expected broker is put
-// together from its "node" (its pod, container or process on the platform), its registration, Metadata and its own
-// answer to a ping. A broker is matched to a node by the id on the node's disk and by the address that it advertises,
-// never by the node's name.
+// Builds the list of brokers for a survey. Each expected broker is put together from its node, its registration,
+// Metadata and its own answer to a ping. A broker is matched to a node by the id on the node's disk and by the address
+// that it advertises, never by the node's name.
 import { compact, omitUndefined, unique } from '../collections.ts'
 import { hasFacts, listIdlessStoppedNodes } from '../model/facts.ts'
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'

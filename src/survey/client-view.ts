@@ -1,10 +1,9 @@
 // Reads what `kdr diagnose` needs to know about clients: consumer groups, slow brokers and the settings of missing
 // internal topics.
 //
-// These requests run in parallel with the survey, which is the main reading of the cluster's state, and share its
-// timeout. They take longer than the survey only to confirm a suspicion: a slow broker, or a group with members whose
-// committed offset is outside its log. If the diagnosis finds that Kafka itself fails, they are abandoned, because the
-// recovery is urgent.
+// These requests run in parallel with the survey, and share its timeout. They take longer than the survey only to
+// confirm a suspicion: a slow broker, or a group with members whose committed offset is outside its log. If the
+// diagnosis finds that Kafka itself fails, they are abandoned, because the recovery is urgent.
 //
 // A "position" is the committed offset of one group in one partition. kdr watches a position from one sample to the
 // next if it ought to move, because it is behind or outside its log (src/model/group-progress.ts).

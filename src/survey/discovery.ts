@@ -1,15 +1,15 @@
-// Does the core of a survey, which is one reading of the cluster's state. It has two parts:
+// Does the core of a survey. It has two parts:
 //
 // 1. `discoverCluster` reads the platform's nodes, Metadata, the quorum and Connect in parallel.
 // 2. `readBrokersAndPartitions` builds the brokers and partitions from those answers. It decides which of them can be
 //    trusted, and asks other sources where they cannot.
 //
-// A survey may read only some of its parts ("aspects") again. `context.wants` says which, and the others are copied
-// from `context.base`, the previous survey. Requests belong to the `first`, `second` or `last` "wave", each of which
-// has its own deadline. `context.ports` are the clients for Kafka, ZooKeeper and the platform. See requests.ts.
+// A survey may read only some of its aspects again. `context.wants` says which, and the others are copied from
+// `context.base`, the previous survey. Requests belong to the `first`, `second` or `last` "wave", each of which has its
+// own deadline. See requests.ts.
 //
-// The field `members` has the platform's nodes, which are the pods, containers or processes of the cluster. The field
-// `coordination` has the view of the quorum, whether that is ZooKeeper or KRaft.
+// The field `members` has the platform's nodes. The field `coordination` has the view of the quorum, whether that is
+// ZooKeeper or KRaft.
 import { omitUndefined } from '../collections.ts'
 import { type ClusterCapabilities, findLack } from '../model/capabilities.ts'
 import {

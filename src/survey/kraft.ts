@@ -1,5 +1,4 @@
-// Reads the state of KRaft's controller quorum for a survey, which is one reading of the cluster's state. `readKraft`
-// does this:
+// Reads the state of KRaft's controller quorum for a survey. `readKraft` does this:
 //
 // 1. It sends DescribeQuorum through a broker, and to the controllers themselves if that fails or is late.
 // 2. Right after an election, it waits a moment until the voters have fetched from the leader.

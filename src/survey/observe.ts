@@ -1,10 +1,8 @@
-// Takes a survey, which is one reading of the whole cluster's state. It asks Kafka, ZooKeeper, the platform and the
-// services in parallel, through their clients (the "ports").
+// Takes a survey. It asks Kafka, ZooKeeper, the platform and the services in parallel, through their ports.
 //
-// The caller names the "aspects", the parts of the survey that it needs. It may pass the previous survey as `base`,
-// from which the other parts are copied. Each request has its own deadline, and a value that fails or comes late is
-// unknown, with the reason. So a hung broker, a partition without a leader or a dead server never delays or fails the
-// whole survey.
+// The caller names the aspects that it needs. It may pass the previous survey as `base`, from which the other parts are
+// copied. Each request has its own deadline, and a value that fails or comes late is unknown, with the reason. So a
+// hung broker, a partition without a leader or a dead server never delays or fails the whole survey.
 
 import { omitUndefined, pick } from '../collections.ts'
 import type { RunningClients } from '../model/contents.ts'

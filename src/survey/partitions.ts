@@ -1,5 +1,4 @@
-// Builds the partition table of a survey, which is one reading of the cluster's state. The table comes from Metadata,
-// but that is not always reliable:
+// Builds the partition table of a survey. The table comes from Metadata, but that is not always reliable:
 // - Without a quorum, brokers answer from an outdated cache.
 // - Metadata hides the topics that kdr's login may not see.
 // - Metadata has no ISR for partitions without a leader.
@@ -30,8 +29,8 @@ import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 const MAX_METADATA_WAIT_MS = minutes(1)
 
 /**
- * The parts ("aspects") of a survey that need the Metadata of every topic. `brokers` is among them, because a broker
- * that lacks kdr's listener is missing from Metadata's list of brokers and shows only in the ISRs.
+ * The aspects of a survey that need the Metadata of every topic. `brokers` is among them, because a broker that lacks
+ * kdr's listener is missing from Metadata's list of brokers and shows only in the ISRs.
  */
 const FULL_METADATA_ASPECTS: readonly SurveyAspect[] = [
   'brokers',

@@ -1,6 +1,5 @@
-// Changes the survey (one reading of the state) of a real cluster so that it looks as if a disaster had happened, or as
-// if the cluster had been rebuilt after one. Such an invented survey is called "projected". `kdr show` and dry runs
-// rehearse a recovery on it. Nothing here changes the cluster itself.
+// Changes the survey of a real cluster so that it looks as if a disaster had happened, or as if the cluster had been
+// rebuilt after one. `kdr show` and dry runs rehearse a recovery on it. Nothing here changes the cluster itself.
 
 import { hasFacts, listAllPartitions } from '../model/facts.ts'
 import { mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../model/known.ts'

@@ -1,8 +1,8 @@
 // Predicts ("projects") the state of the cluster after a step of a recovery has worked. A dry run changes nothing, so
 // each step predicts its own result with these functions, and the next step continues from there.
 //
-// Each function takes a survey, which is one reading of the cluster's state, and returns a changed copy. Every value
-// written here has the source "projected", so that it is never mistaken for an observed one.
+// Each function takes a survey, and returns a changed copy. Every value written here has the source "projected", so
+// that it is never mistaken for an observed one.
 
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
 import type { Fact } from '../model/facts.ts'

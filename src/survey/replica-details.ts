@@ -1,6 +1,6 @@
-// Reads the details that only some recoveries need in a survey, which is one reading of the cluster's state: the log
-// end offset and the lag of every replica, replication throttles, and open transactions. The last part of this file
-// reads the offsets of large clusters in chunks.
+// Reads the details that only some recoveries need in a survey: the log end offset and the lag of every replica,
+// replication throttles, and open transactions. The last part of this file reads the offsets of large clusters in
+// chunks.
 import { sumBy } from '../collections.ts'
 import { onCode } from '../errors.ts'
 import { type Known, UnreadPartError } from '../model/known.ts'

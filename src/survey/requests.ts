@@ -1,7 +1,6 @@
-// The tools with which every part of a survey sends its requests. A survey is one reading of the cluster's state.
+// The tools with which every part of a survey sends its requests.
 //
-// `SurveyContext` has the clients for Kafka, ZooKeeper and the platform (the "ports"), the previous survey, the time
-// budget, and the parts of the survey that the caller has asked for (the "aspects").
+// `SurveyContext` has the ports, the previous survey, the time budget, and the aspects that the caller has asked for.
 //
 // Some requests need the answers of others. So they go out in three "waves", each of which must end by its share of the
 // deadline. An error or a timeout becomes an unknown value with the reason, even if the client ignores its abort

@@ -1,6 +1,6 @@
 // Reads the signs of a restore that has not ended. There are two: the topic setting that marks a topic as being loaded,
-// and the ACLs that mark the restore's fence, which is the DENY ACLs that keep clients out. The setting comes with the
-// Metadata that kdr reads anyway. The ACLs cost one more request.
+// and the ACLs that mark the restore's fence. The setting comes with the Metadata that kdr reads anyway. The ACLs cost
+// one more request.
 //
 // For each DENY, a restore adds a "marker": the same ACL for a principal that cannot log in. "Probe" topics and ACLs
 // are kdr's own short-lived tests, and do not count.

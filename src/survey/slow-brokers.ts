@@ -1,4 +1,4 @@
-// Keeps a slow broker from being taken for a dead one in a survey, which is one reading of the cluster's state.
+// Keeps a slow broker from being taken for a dead one in a survey.
 //
 // Each request of a survey has only a share of its time, so that a hung broker delays it little. But a broker that
 // misses that timeout may only be in a long garbage collection, or wait for an election of the quorum's leader. kdr

@@ -215,8 +215,8 @@ const MAX_CHECKED_REPLICAS = 16
 const toReplicaKey = ({ partition, broker }: LaggingReplica): string => `${partition} ${broker}`
 
 /**
- * Lists the replicas that lag now and also lagged in the previous survey (the last reading of the cluster's state). A
- * shorter lag is not worth investigating. Without a previous survey, it lists all lagging replicas.
+ * Lists the replicas that lag now and also lagged in the previous survey. A shorter lag is not worth investigating.
+ * Without a previous survey, it lists all lagging replicas.
  */
 export const listStillLagging = (
   { wants, base }: SurveyContext,

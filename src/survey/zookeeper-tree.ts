@@ -1,6 +1,5 @@
 // Reads what ZooKeeper stores about the cluster: registrations, cluster id, controller and topics. Paths and JSON are
-// as in kafka.zk.ZkData. The field `members` has the platform's nodes, which are the pods, containers or processes of
-// the cluster.
+// as in kafka.zk.ZkData. The field `members` has the platform's nodes.
 import { compact, parseJsonObject, unique } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { formatHostPort } from '../model/connection.ts'

@@ -2,8 +2,7 @@
 // is active, how far the mirror lags, and what the other cluster would lack in a failover.
 //
 // In this file, the "source" is the active cluster, which the mirror (MirrorMaker 2) reads, and the "target" is the
-// other one. The pair's "record" is the state that kdr keeps on both clusters about failovers. A "bookmark" is the
-// position of a consumer group that `kdr protect` has saved on the target.
+// other one. The pair's "record" is the state that kdr keeps on both clusters about failovers.
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'

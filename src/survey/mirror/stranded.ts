@@ -1,7 +1,5 @@
-// Finds the "stranded" records after an unplanned failover: those that the old primary has, and that the mirror never
-// copied to the standby. In this file, the "source" is the primary and the "target" is the standby, as they were for
-// that mirror. A `log` is a partition on the source, and its `copy` is on the target. The "cut" is the end offset of
-// each copy at the moment when the mirror had stopped.
+// Finds the stranded records after an unplanned failover. In this file, the "source" is the primary and the "target" is
+// the standby, as they were for that mirror. A `log` is a partition on the source, and its `copy` is on the target.
 //
 // For each partition:
 // 1. Take the last records of the copy before the cut, and find them in the log (see anchors.ts). If that fails, start

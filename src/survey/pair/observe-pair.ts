@@ -1,11 +1,9 @@
-// Extends the survey (one reading of a cluster's state) for a failover or failback. The survey itself is of the target,
-// the cluster that the clients move to. This file adds its field `pair`: a survey of the source cluster, the state of
-// both directions of the mirror, the topics that still receive records, and the pair's "record". That record is the
-// state that kdr keeps on both clusters, such as which one is active.
+// Extends the survey for a failover or failback. The survey itself is of the target, the cluster that the clients move
+// to. This file adds its field `pair`: a survey of the source cluster, the state of both directions of the mirror, the
+// topics that still receive records, and the pair's "record". That record is the state that kdr keeps on both clusters,
+// such as which one is active.
 //
-// The `incoming` mirror (MirrorMaker 2) copies from the source to the target, and the `outgoing` mirror copies back.
-// The source is the primary in a failover, and the standby in a failback. An "aspect" is a part of a survey that can be
-// read by itself.
+// The source is the primary in a failover, and the standby in a failback.
 import { pick, unique } from '../../collections.ts'
 import { isKnownAs, type Known, known, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { toMirrorSettings, toTargetTopic } from '../../model/pair/mirror.ts'
@@ -151,8 +149,7 @@ export const listUndrained = async (
 ) => {
   if (topics.length === 0) return []
 
-  // Leave out the records that the mirror missed before a failover ("stranded"), unless the failback has written them
-  // to the standby ("replayed"). The mirror never copies them.
+  // Leave out the stranded records, unless the failback has replayed them. The mirror never copies them.
   const pairRecord = valueOrSafeChoice(record, null)
   const stranded = from.alias === settings.primary.alias ? pairRecord?.stranded : null
   const replayed = new Set(pairRecord?.replay.map(formatPartition))

@@ -133,7 +133,7 @@ export interface GlobalOptions {
   readonly cluster?: string
   readonly config?: string
   readonly output?: OutputFormat
-  /** The timeout for one reading of the cluster's state, in ms. */
+  /** The timeout for one survey, in ms. */
   readonly timeout?: number
   readonly color: boolean
   readonly quiet: boolean

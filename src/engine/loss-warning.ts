@@ -15,7 +15,7 @@ interface LossQuestion {
 
 /**
  * Adds a warning about the affected consumer groups to the question (`gate`) about a loss. Returns the question
- * unchanged if no log loses its last records, or if no client is affected. `now` is the latest reading of the cluster.
+ * unchanged if no log loses its last records, or if no client is affected.
  */
 export const addLossWarning = async (
   { warnOfLoss }: Pick<Runbook<never>, 'warnOfLoss'>,

@@ -1,5 +1,4 @@
-// Diagnoses a cluster: applies the rules of all scenarios to one reading of its state, and finds the scenario that
-// fits.
+// Diagnoses a cluster: applies the rules of all scenarios to a survey, and finds the scenario that fits.
 import { createDiagnoser } from '../judgement/diagnosis/diagnose.ts'
 import type { DiagnosisContext } from '../judgement/diagnosis/rules.ts'
 import { buildDiagnosisTable } from '../judgement/diagnosis/table.ts'

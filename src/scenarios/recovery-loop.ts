@@ -24,7 +24,7 @@ import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
 import { SCENARIOS } from './index.ts'
 
-/** One reading of the cluster's state (`survey`), with its diagnosis. */
+/** A survey with its diagnosis. */
 export interface DiagnosedState {
   readonly survey: Survey
   readonly diagnosis: Diagnosis

@@ -1,6 +1,6 @@
-// Takes a "saved survey": a record of the offsets and leader epochs of all partitions and groups. After an incident,
-// `kdr assess` compares the cluster with it to count the lost records. Taking it needs only a few requests to each
-// broker, for any number of partitions. The second part of this file finds where logs have diverged since.
+// Takes a saved survey. After an incident, `kdr assess` compares the cluster with it to count the lost records. Taking
+// it needs only a few requests to each broker, for any number of partitions. The second part of this file finds where
+// logs have diverged since.
 import { compact, sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import { isGroupRunning } from '../model/contents.ts'

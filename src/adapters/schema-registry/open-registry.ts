@@ -247,7 +247,7 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
   },
 })
 
-/** Throws unless the subject is a canary: a temporary subject with which kdr tests that the registry works. */
+/** Throws unless the subject is a canary. */
 const requireCanarySubject = (subject: string): void => {
   if (subject.startsWith(CANARY_SUBJECT_PREFIX)) return
   throw new KdrError(

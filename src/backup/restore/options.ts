@@ -56,10 +56,7 @@ export interface RestoreOptions {
    * once.
    */
   readonly restoreRetention?: true
-  /**
-   * Turns off the restore's fence: the ACLs that keep clients out of a rebuilt cluster. By default, kdr sets them where
-   * it can.
-   */
+  /** Turns off the restore's fence. By default, kdr sets it on a rebuilt cluster where it can. */
   readonly fence?: false
   /** The operator confirms that the Kafka Connect workers outside the platform are stopped. */
   readonly connectStopped?: true

@@ -40,8 +40,8 @@ import {
 import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
 
 /**
- * Opens an existing store with a read lease: a marker that keeps a prune from deleting the backups that kdr is reading.
- * A dry run takes no lease.
+ * Opens an existing store with a read lease, which keeps a prune from deleting the backups that kdr is reading. A dry
+ * run takes no lease.
  */
 const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore, getOwner?: ReadLeaseOwner) => {
   const store = await openBackupStore(chosen, { create: false })

@@ -1,5 +1,4 @@
-// Takes a saved survey: a snapshot of the cluster's state, such as its topics and offsets, in a form that can be
-// stored. kdr later compares the cluster with such a snapshot to find out what was lost.
+// Takes a saved survey. kdr later compares the cluster with it to find out what was lost.
 import { errorMessage, KdrError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'

@@ -3,7 +3,7 @@
 // kubectl apply. Elsewhere it prints a crontab or a script for systemd, and the rules and the dashboard are separate
 // files.
 //
-// `kdr protect` is the long-running process for continuous backups, which can replace the scheduled backup jobs.
+// `kdr protect` can replace the scheduled backup jobs.
 import { isAbsolute } from 'node:path'
 import process from 'node:process'
 import { InvalidArgumentError } from 'commander'

@@ -1,5 +1,6 @@
 // Notes when a run has last missed an answer, in a survey or in a request of a task. ask-again.ts waits by it.
 
+import { hasCode } from '../errors.ts'
 import { hasAnyAnswer, hasMissedAnswer, isMissedAnswer } from '../model/missed-answers.ts'
 import type { Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -19,13 +20,18 @@ export class AnswerLog {
     this.#clock = clock
   }
 
+  get hasContact(): boolean {
+    return this.#hasContact
+  }
+
   noteSurvey(survey: Survey): void {
     this.#hasContact ||= hasAnyAnswer(survey)
     if (this.#hasContact && hasMissedAnswer(survey)) this.missedAt.survey = this.#clock.monotonic()
   }
 
-  noteError(error: unknown, kind: 'read' | 'change'): void {
-    if (isMissedAnswer(error)) this.missedAt[kind] = this.#clock.monotonic()
+  noteError(error: unknown, kind: keyof AnswerLog['missedAt']): void {
+    if (isMissedAnswer(error) || (kind === 'change' && hasCode(error, 'outcome-unknown')))
+      this.missedAt[kind] = this.#clock.monotonic()
   }
 
   /** Returns ports whose requests are noted as `kind` if they get no answer. */

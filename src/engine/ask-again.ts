@@ -2,7 +2,7 @@
 // server that is known to be down, after a refused login or permission, or before its first contact with the cluster.
 
 import { advise, type Message } from '../model/advice.ts'
-import { isNodeDown, isScaleDownLeftover } from '../model/node.ts'
+import { isAnyNodeDown } from '../model/missed-answers.ts'
 import { poll } from '../ports/retry.ts'
 import type { ProgressUpdate } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
@@ -79,9 +79,7 @@ export const createRepeatRule = (context: RunContext) => {
     const now = world.clock.monotonic()
     firstFailureAt ??= now
     failures += 1
-    const members = surveyMemory.last?.members
-    const isNodeKnownDown =
-      members?.known === true && members.value.some((node) => isNodeDown(node) && !isScaleDownLeftover(node))
+    const isNodeKnownDown = surveyMemory.last !== null && isAnyNodeDown(surveyMemory.last)
     return now - firstFailureAt < world.stallTimeout && (!isNodeKnownDown || failures < ATTEMPTS_IN_OUTAGE)
   }
 }

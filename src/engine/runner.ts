@@ -16,6 +16,7 @@ import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation
 import { shellQuote } from '../model/escaping.ts'
 import { splitChecksum, withChecksum } from '../model/formats/checksum.ts'
 import { nameCommand } from '../model/kdr-command.ts'
+import { isAnyNodeDown, isMissedAnswer } from '../model/missed-answers.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { formatRunId } from '../model/run-id.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
@@ -437,11 +438,34 @@ const runPreflight = async (context: RunContext): Promise<void> => {
 }
 
 /** Makes a dry run, and repeats it while it could not read something that it needs. */
-const rehearseWithRetry = (context: RunContext): Promise<RehearsalResult> => {
-  const attempt = async () => {
-    const result = await rehearseQuietly({ ...context.deps, incident: context.world.incident })
-    if (result.survey !== null) context.answers.noteSurvey(result.survey)
-    return result
+const rehearseWithRetry = async (context: RunContext): Promise<RehearsalResult> => {
+  const { deps, world, answers } = context
+  let isInOutage = false
+  const observe: typeof deps.observe = async (...args) => {
+    const now = await deps.observe(...args)
+    answers.noteSurvey(now)
+    isInOutage = isAnyNodeDown(now)
+    return now
   }
-  return askAgain(context, attempt, ({ lacksData, why }) => (lacksData ? { unknown: why } : null), noteOnce(context))
+  const attempt = async () => {
+    try {
+      const result = await rehearseQuietly({ ...deps, observe, incident: world.incident })
+      // The survey may be hours old by now, and the wait counts from the end of the dry run.
+      if (result.survey !== null) answers.noteSurvey(result.survey)
+      return result
+    } catch (error) {
+      if (!isMissedAnswer(error) || !answers.hasContact) throw error
+      // A node that is down may be the reason. kdr then waits only for the cluster to settle.
+      if (!isInOutage) answers.noteError(error, 'survey')
+      return { error, lacksData: true, why: errorMessage(error) }
+    }
+  }
+  const last = await askAgain(
+    context,
+    attempt,
+    ({ lacksData, why }) => (lacksData ? { unknown: why } : null),
+    noteOnce(context),
+  )
+  if ('error' in last) throw last.error
+  return last
 }

@@ -11,6 +11,7 @@ export type ValueSource = string
 
 /** The reasons for an unknown value that code tells apart. `why` is only for people. */
 export type UnknownCode =
+  | 'login-failed'
   | 'login-refused'
   | 'no-identity'
   | 'no-quorum-leader'
@@ -55,7 +56,7 @@ export const unknownBecause = (code: UnknownCode, why: string, by: ValueSource):
 export const isUnknownBecause = (observed: Known<unknown>, code: UnknownCode): boolean =>
   !observed.known && observed.code === code
 
-const PASSING_CODES: readonly (UnknownCode | undefined)[] = [undefined, 'timeout', 'no-quorum-leader']
+const PASSING_CODES: readonly (UnknownCode | undefined)[] = [undefined, 'timeout', 'login-failed', 'no-quorum-leader']
 
 /** Whether the value is unread for a reason that may pass by itself. A refused login or permission does not. */
 export const mayStillCome = (observed: Known<unknown>): boolean =>
@@ -82,6 +83,7 @@ export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
   if (error instanceof UnreadPartError) return error.unknownCode
   if (hasCode(error, 'api-not-offered', 'no-platform')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
+  if (hasCode(error, 'login-failed')) return 'login-failed'
   const withCause = [error, error instanceof Error && error.cause]
   if (withCause.some((each) => hasCode(each, 'authentication-failed'))) return 'login-refused'
   if (withCause.some((each) => hasCode(each, 'EHOSTUNREACH'))) return 'no-route'

@@ -2,7 +2,7 @@
 
 import { hasCode } from '../errors.ts'
 import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
-import { type ClusterNode, isNodeDown } from './node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover } from './node.ts'
 import { findBrokerNode, type Survey } from './survey.ts'
 
 /** The facts that any serving broker can give. */
@@ -48,10 +48,18 @@ const hasMissedBroker = (survey: Survey): boolean => {
     )
 }
 
+export const isAnyNodeDown = ({ members }: Survey): boolean =>
+  members.known && members.value.some((node) => isNodeDown(node) && !isScaleDownLeftover(node))
+
+/** A login program that has failed may work at its next run, but an expired session is not worth a wait of minutes. */
+const hasMissedPlatform = ({ target, members }: Survey): boolean =>
+  !isUnknownBecause(members, 'login-failed') &&
+  !isUnknownBecause(members, 'refused') &&
+  (target.identity === '' || mayStillCome(members))
+
 /** Whether another survey may know more although nothing changes in the cluster. */
 export const hasMissedAnswer = (survey: Survey): boolean =>
-  survey.target.identity === '' ||
-  mayStillCome(survey.members) ||
+  hasMissedPlatform(survey) ||
   hasMissedQuorum(survey) ||
   hasMissedBroker(survey) ||
   [survey.applications, survey.volumes, survey.deployment, survey.registry]

@@ -1,6 +1,7 @@
 // A sample of the disturbed calls. test/long/disturbed-calls.test.ts plays all of them.
 import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
+import { act, decide, type Step } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -17,10 +18,15 @@ const refuse = () => {
   throw new KdrError('pods is forbidden', { code: 'forbidden' })
 }
 
+const failLogin = () => {
+  throw new KdrError('aws ended with exit code 255', { code: 'login-failed' })
+}
+
 it.each([
   ['5 min for a silent platform', () => true, undefined, minutes(5)],
   ['as long as --stall-timeout says', () => true, minutes(20), minutes(20)],
   ['not at all after a refused permission', refuse, undefined, 0],
+  ['30 s for a login program that fails', failLogin, undefined, seconds(30)],
 ])('waits %s', async (_, disturb, stallTimeout, expected) => {
   const simulation = openSimulation()
   await simulation.faults.inject('kill-broker', {}, NO_ABORT)
@@ -30,4 +36,63 @@ it.each([
   expect((await executeRun(composeRun(simulation, { stallTimeout }).deps)).exit).toBe('unknown')
   expect(simulation.clock.now() - start).toBeGreaterThanOrEqual(expected)
   expect(simulation.clock.now() - start).toBeLessThan(expected + seconds(25))
+})
+
+const silent = () => Promise.reject(new KdrError('the connection was reset', { code: 'broker-unreachable' }))
+const TASK = {
+  id: 'task',
+  title: 'Task',
+  why: 'A test.',
+  budget: { expected: seconds(1), deadline: minutes(1) },
+  preview: () => 'task',
+}
+
+const runUnattended = (step: Step, simulation = openSimulation()) => {
+  const { deps } = composeRun(simulation)
+  return executeRun({
+    ...deps,
+    scenario: { ...deps.scenario, steps: () => [step] },
+    approver: { ...deps.approver, missingFlags: () => [] },
+  })
+}
+
+it('repeats the dry run before an unattended run while a read gets no answer', async () => {
+  const simulation = openSimulation()
+  const silentUntil = simulation.clock.now() + seconds(60)
+  const read = decide<string>({
+    ...TASK,
+    resolve: async (world) => {
+      await world.survey()
+      return world.clock.now() < silentUntil ? silent() : { target: 'read' }
+    },
+    summary: (target) => target,
+  })
+  await runUnattended(read.step, simulation)
+  expect(read.valueOrNull()).toBe('read')
+})
+
+it('does not repeat a change whose outcome is unknown, even if a read missed its answer too', async () => {
+  const simulation = openSimulation()
+  let sent = 0
+  simulation.state.hooks.hangs = (call) => {
+    if (call === 'platform.start') throw new KdrError(`no answer to start ${++sent}`, { code: 'outcome-unknown' })
+    return false
+  }
+  const change = act<null>({
+    ...TASK,
+    effect: 'change',
+    guards: [],
+    resolve: async () => ({ target: null }),
+    act: async (world, _, signal) => {
+      const { hangs } = simulation.state.hooks
+      simulation.state.hooks.hangs = () => true
+      await world.platform.members(world.clock.deadline(seconds(1))).catch(() => null)
+      simulation.state.hooks.hangs = hangs
+      await world.change.platform.start({ name: 'kafka-1', uid: null }, signal)
+    },
+    expect: (now) => now,
+    done: () => ({ state: 'not-started', detail: 'nothing shows yet' }),
+  })
+  await runUnattended(change, simulation)
+  expect(sent).toBe(1)
 })

@@ -49,6 +49,10 @@ export const escapeTopicPatterns = (tool: string, args: readonly string[]): read
     ? args.map((arg, at) => (args[at - 1] === '--topic' ? arg.replaceAll('.', '\\.') : arg))
     : args
 
+/** kafka-consumer-groups does not show groups of the streams protocol. Older versions lack the tool that does. */
+export const listGroupTools = (hasStreamsGroups: boolean): readonly string[] =>
+  hasStreamsGroups ? ['kafka-consumer-groups', 'kafka-streams-groups'] : ['kafka-consumer-groups']
+
 /** apache/kafka-native has no tools. Returns the image of the same version that has them, or null for other images. */
 export const findToolImage = (image: string): string | null => {
   const [, repository, tag = ''] = /^((?:.*\/)?apache\/kafka)-native(:[^@]+)?(?:@.*)?$/.exec(image) ?? []

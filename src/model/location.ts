@@ -62,7 +62,7 @@ export const isSameLocation = (one: PlatformLocation, other: PlatformLocation): 
 }
 
 /** Where a printed command must act. Without `context` or `kubeconfig`, it uses the user's default. */
-interface KubectlPlace {
+export interface KubectlPlace {
   /** Null for an object that has no namespace. If omitted, the operator has to fill it in. */
   readonly namespace?: string | null
   readonly context?: string | null

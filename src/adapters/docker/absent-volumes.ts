@@ -15,6 +15,7 @@ import { isInsideFolder } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
 import { type DockerContainer, inspectContainer } from './containers.ts'
 import { withTemporaryContainer } from './disk-container.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { type DockerEngine, getEngineStatus, onEngineStatus } from './engine.ts'
 import {
   type ComposeSnapshot,
@@ -30,19 +31,23 @@ type AbsentVolume = NodeVolume & DataFolder
 const VOLUME_SOURCE = 'docker volume inspect'
 const FILES_SOURCE = 'docker compose config'
 
-const CREATE_CONTAINERS_HINT = 'create the containers with docker compose up --no-start, then run this again'
+const adviseCreatingContainers = ({ endpoint }: DockerEngine): string =>
+  `create the containers with ${formatDockerPrefix(endpoint)} compose up --no-start, then run this again`
 
-const NEEDS_CONTAINER = unknown<never>(
-  'its container is gone: kdr can read this volume once a container mounts it again',
-  VOLUME_SOURCE,
-  CREATE_CONTAINERS_HINT,
-)
+const explainMissingContainer = (engine: DockerEngine) =>
+  unknown<never>(
+    'its container is gone: kdr can read this volume once a container mounts it again',
+    VOLUME_SOURCE,
+    adviseCreatingContainers(engine),
+  )
 
-const MAY_BE_ANONYMOUS = unknown<never>(
-  'its container is gone, and may have left the data on a volume without a name',
-  FILES_SOURCE,
-  'look for the data with docker volume ls --filter dangling=true, and mount its volumes in the compose file',
-)
+const explainAnonymousVolume = ({ endpoint }: DockerEngine) =>
+  unknown<never>(
+    'its container is gone, and may have left the data on a volume without a name',
+    FILES_SOURCE,
+    `look for the data with ${formatDockerPrefix(endpoint)} volume ls --filter dangling=true, ` +
+      'and mount its volumes in the compose file',
+  )
 
 /** Builds a volume whose files kdr has not read, because it is gone or out of reach. `state` says which. */
 const buildUnreadVolume = (
@@ -86,7 +91,7 @@ const withStandIn = async <T>(
   })
   const useContainer = async ({ id }: Docker.Container): Promise<T> => {
     const container = await inspectContainer(engine, id, signal)
-    if (container === null) throw needsContainerError(name)
+    if (container === null) throw needsContainerError(engine, name)
     return work({ ...container, name, env, roles })
   }
   return withTemporaryContainer(
@@ -150,7 +155,7 @@ const readNamedVolume = async (
     const reader = await openVolumeReader(engine, volume, destination, signal)
     if (reader === null)
       return {
-        ...buildUnreadVolume(volume, path, NEEDS_CONTAINER, backing),
+        ...buildUnreadVolume(volume, path, explainMissingContainer(engine), backing),
         ...(await readByStandIn(engine, service, mount, path, signal)),
       }
     const [folder, { usable, total }] = await Promise.all([
@@ -206,13 +211,17 @@ export const readAbsentVolumes = async (
   const read = async ({ path, mount }: (typeof folders)[number]): Promise<AbsentVolume> => {
     if (mount !== undefined && 'volume' in mount) return readNamedVolume(snapshot, service, mount, path, signal)
     // The folder is on a bind mount of the host.
-    if (mount?.source) return buildUnreadVolume(mount.source, path, NEEDS_CONTAINER)
+    if (mount?.source) return buildUnreadVolume(mount.source, path, explainMissingContainer(snapshot.engine))
     // A mount at `/` stands for the volumes of another container (`volumes_from`), which may have the data.
-    if (mounts.some((each) => each.path === '/')) return buildUnreadVolume(path, path, MAY_BE_ANONYMOUS)
+    if (mounts.some((each) => each.path === '/'))
+      return buildUnreadVolume(path, path, explainAnonymousVolume(snapshot.engine))
     // The folder was on an anonymous volume, or may have been. With `anonymousMount`, anonymous-volumes.ts searches for
     // that volume.
     if (mount !== undefined || !isImageKnown)
-      return { ...buildUnreadVolume(path, path, MAY_BE_ANONYMOUS), anonymousMount: mount?.path ?? null }
+      return {
+        ...buildUnreadVolume(path, path, explainAnonymousVolume(snapshot.engine)),
+        anonymousMount: mount?.path ?? null,
+      }
     return buildUnreadVolume(path, path, known('gone', `${FILES_SOURCE}: ${path} was inside the removed container`))
   }
   return Promise.all(folders.map(read))
@@ -263,15 +272,15 @@ export const withAbsentDisks = async <T>(
   if (hostPaths !== null) return onHost(hostPaths)
   const { folders } = await locateDataFolders(engine, service, signal)
   const volumes = folders.flatMap(({ mount }) => (mount !== undefined && 'volume' in mount ? [mount] : []))
-  if (volumes.length === 0 || volumes.length < folders.length) throw needsContainerError(service.name)
+  if (volumes.length === 0 || volumes.length < folders.length) throw needsContainerError(engine, service.name)
   return withStandIn(engine, service, { volumes: [...new Set(volumes)], mode }, inContainer, signal).catch((error) => {
     // A volume or the image is missing.
-    throw getEngineStatus(error) === 404 ? needsContainerError(service.name) : error
+    throw getEngineStatus(error) === 404 ? needsContainerError(engine, service.name) : error
   })
 }
 
-export const needsContainerError = (name: string): KdrError =>
+export const needsContainerError = (engine: DockerEngine, name: string): KdrError =>
   new KdrError(`${name} has no container, and kdr can read its volumes only through one`, {
     code: 'data-unreachable',
-    hint: CREATE_CONTAINERS_HINT,
+    hint: adviseCreatingContainers(engine),
   })

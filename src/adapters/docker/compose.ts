@@ -369,7 +369,7 @@ export const openCompose = (
     const profiles = read === null ? [] : listProfileArgs(read, services)
     await runCompose(call, [...profiles, 'up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
-      const hint = 'docker compose up shows the whole error'
+      const hint = `${formatDockerPrefix(endpoint)} compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')} shows the whole error`
       throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
         code: 'start-failed',
         hint,

@@ -8,7 +8,7 @@ import type Docker from 'dockerode'
 import type { ForeignErrorCode } from '../../error-codes.ts'
 import { errorCode, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { Instant } from '../../units.ts'
-import { type DockerEndpoint, invalidEndpointError } from './endpoint.ts'
+import { type DockerEndpoint, formatDockerPrefix, invalidEndpointError } from './endpoint.ts'
 import { createSshAgent } from './ssh-agent.ts'
 
 const require = createRequire(import.meta.url)
@@ -66,10 +66,11 @@ const UNREACHABLE_CODES: readonly ForeignErrorCode[] = [
   'EAI_AGAIN',
 ]
 
-const formatUnreachableHint = (error: unknown, { host, by }: DockerEndpoint): string => {
+const formatUnreachableHint = (error: unknown, endpoint: DockerEndpoint): string => {
+  const { host, by } = endpoint
   if (hasCode(error, ...FORBIDDEN_CODES))
     return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
-  return `check that the engine runs and that ${by} names the right one: docker info`
+  return `check that the engine runs and that ${by} names the right one: ${formatDockerPrefix(endpoint)} info`
 }
 
 const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): KdrError => {

@@ -38,6 +38,7 @@ import {
   isCutOffFromPeers,
   listContainerNetworks,
 } from './containers.ts'
+import { formatDockerPrefix } from './endpoint.ts'
 import { findPreviousExit } from './logs.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
@@ -201,14 +202,14 @@ const readLastExit = async (
 
 const SWARM_SERVICE_LABEL = 'com.docker.swarm.service.name'
 
-const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
+const findSwarmOwner = ({ engine }: ComposeSnapshot, { labels }: DockerContainer): ManagingTool | null => {
   const service = labels[SWARM_SERVICE_LABEL]
   return service === undefined
     ? null
     : {
         name: 'Docker Swarm',
         reconciles: 'restart',
-        instead: `docker service update --force ${shellQuote(service)}`,
+        instead: `${formatDockerPrefix(engine.endpoint)} service update --force ${shellQuote(service)}`,
         pause: null,
       }
 }
@@ -303,7 +304,7 @@ const readContainerNode = async (
     ...(connect === null ? {} : { zookeeperConnect: connect }),
     ...(staleDns === 0 ? {} : { addressTaken: staleDns }),
     ...(hasFixedAddress(container) ? {} : { maySwapAddress: true }),
-    owner: known(findSwarmOwner(container), 'container labels'),
+    owner: known(findSwarmOwner(snapshot, container), 'container labels'),
   }
 }
 
@@ -341,7 +342,10 @@ export const listDockerPrecautions = (
       // `on-failure` does not start a container again after Docker itself has restarted.
       boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
       remedies: {
-        grace: { advice: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
+        grace: {
+          advice: `set stop_grace_period: 120s of service ${service}, then ${formatDocker('compose', 'up', '-d')}`,
+          commands: [],
+        },
         memory: {
           advice: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`,
           commands: [],

@@ -47,7 +47,7 @@ import {
   withContainerShell,
 } from './data-dirs.ts'
 import { createDockerDialer } from './dial.ts'
-import { resolveDockerEndpoint } from './endpoint.ts'
+import { formatDockerPrefix, resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
 import { forecastComposeApplications } from './forecast.ts'
 import { type IdentitySettings, ProjectIdentifier } from './identity/identifier.ts'
@@ -236,7 +236,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
         'and kdr cannot read its compose files'
       const hint =
         services.hint ??
-        'docker compose ls --all lists the projects. If the containers are gone, add --deployment with the compose file'
+        `${formatDockerPrefix(engine.endpoint)} compose ls --all lists the projects. ` +
+          'If the containers are gone, add --deployment with the compose file'
       throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
 
@@ -279,7 +280,9 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     return `${project} (cluster of ${brokers.map(({ service }) => service).sort()[0]})`
   }
 
-  const formatDocker = createDockerFormatter({ host, context })
+  // Printed commands name the current context too, because it may change before the operator pastes them.
+  const commandSettings = { ...settings, context: engine.endpoint.context ?? context }
+  const formatDocker = createDockerFormatter(commandSettings)
 
   /**
    * Finds a node's current container. If Docker has it, the Compose files are not read, because that takes seconds in
@@ -324,7 +327,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
     const container = await findSurveyed(name, signal)
-    if (container === null) throw needsContainerError(name)
+    if (container === null) throw needsContainerError(engine, name)
     return container
   }
 
@@ -333,7 +336,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     const container = await findSurveyed(name, signal)
     if (container !== null) return work.inContainer(container)
     const service = last.absent.find((each) => each.name === name)
-    if (service === undefined) throw needsContainerError(name)
+    if (service === undefined) throw needsContainerError(engine, name)
     return withAbsentDisks(engine, service, mode, work, signal)
   }
 
@@ -367,7 +370,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   return {
     kind: 'docker',
-    commands: buildDockerCommands(settings, () => last),
+    commands: buildDockerCommands(commandSettings, () => last),
     identity: async (signal) => ({
       platform: 'docker',
       cluster,

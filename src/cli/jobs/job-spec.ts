@@ -10,7 +10,7 @@ import type { PlatformSettings } from '../../config/load.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { formatKubectlAt, type PlatformLocation } from '../../model/location.ts'
+import { formatKubectlAt, type KubectlPlace, type PlatformLocation } from '../../model/location.ts'
 import { KDR_CONTAINER_NAME, type NamespacePolicy } from '../../ports/workers.ts'
 import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
@@ -297,12 +297,10 @@ export const buildKdrPodSettings = (
 }
 
 /** Returns the command that creates the pods' Secret, or null if they need none. kdr never prints the Secret. */
-export const formatCreateSecretCommand = ({
-  namespace,
-  secret,
-  location,
-  config: { options },
-}: KdrPodSettings): string | null =>
+export const formatCreateSecretCommand = (
+  { namespace, secret, config: { options } }: KdrPodSettings,
+  location: KubectlPlace | undefined,
+): string | null =>
   options.length === 0
     ? null
     : formatKubectlAt(

@@ -83,7 +83,7 @@ export const createJobSupervisor = (
 
   /** Adds a hint to the error for a missing Secret: the command that creates it from the operator's own files. */
   addSecretHint: (error: unknown): unknown => {
-    const command = formatCreateSecretCommand(settings)
+    const command = formatCreateSecretCommand(settings, settings.location)
     if (!(error instanceof KdrError) || error.code !== 'secret-missing' || command === null) return error
     return new KdrError(error.text, { code: error.code, exit: error.exit, hint: command, cause: error })
   },

@@ -20,6 +20,7 @@ import { resolveClusterSettings } from '../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { hasCode, usageError } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { shellQuote } from '../../model/escaping.ts'
 import { listMirrorServices, type PairSettings } from '../../model/pair/pair.ts'
 import { seconds } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
@@ -239,15 +240,16 @@ export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlag
       `--project and --${ofKubernetes} cannot be used together`,
       '--project is for Docker, --namespace and --context are for Kubernetes',
     )
+  const formatContextFlag = (flag: string) => (flags.context ? ` ${flag} ${shellQuote(flags.context)}` : '')
   if (flags.namespace !== undefined && !NAMESPACE_PATTERN.test(flags.namespace))
     throw usageError(
       `--namespace ${flags.namespace} is not the name of a namespace`,
-      'kubectl get namespaces lists them',
+      `kubectl${formatContextFlag('--context')} get namespaces lists them`,
     )
   if (flags.release !== undefined && flags.namespace === undefined)
     throw usageError(
       '--release needs --namespace',
-      'add the namespace of that release: helm list --all-namespaces shows it',
+      `add the namespace of that release: helm${formatContextFlag('--kube-context')} list --all-namespaces shows it`,
     )
   return flags
 }

@@ -8,7 +8,7 @@ import { hasLoadModeConfigs, isInfrastructureTopic, parseAclKey } from '../../mo
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
-import type { ClusterNode, NodeVolume, PlatformKind } from '../../model/node.ts'
+import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
@@ -271,16 +271,11 @@ export const toLossResolution = ({
   return state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
 }
 
-const LIST_VOLUMES_HINTS: Readonly<Partial<Record<PlatformKind, string>>> = {
-  kubernetes: ' (kubectl get pv)',
-  docker: ' (docker volume ls)',
-}
-
 /**
  * Describes how to rebuild a lost cluster by hand, on platforms where kdr cannot build one. `restore` is the command
  * that fills the new cluster from a backup.
  */
-export const describeManualRebuild = (platform: PlatformKind, restore: Message): Message =>
-  advise`first look for volumes that no node uses${LIST_VOLUMES_HINTS[platform] ?? ''}: they may still have the data.
+export const describeManualRebuild = (restore: Message): Message =>
+  advise`first look for volumes that no node uses: they may still have the data.
     If none has, stop the applications, deploy the cluster again on new, empty disks,
     and restore the backup: ${restore}`

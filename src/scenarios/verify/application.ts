@@ -276,6 +276,7 @@ export const verifyApplications = (
         checkTestEvent(options, problems, probeFailures.get('send-event')),
         toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples, watched)))),
       )
-      return { now, ...found, groups: computeGroupLags(taken) }
+      const hasStreamsGroups = taken.some(({ groups }) => groups.some(({ isStreams }) => isStreams))
+      return { now, ...found, groups: computeGroupLags(taken), hasStreamsGroups }
     },
   })

@@ -16,6 +16,7 @@ import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { DEFAULT_IGNORED_GROUPS } from '../../model/group-progress.ts'
+import { listGroupTools } from '../../model/kafka-tools.ts'
 import { valueForDisplay } from '../../model/known.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -102,6 +103,7 @@ export interface VerifyPartReport {
 
 interface ManualCheckInput {
   readonly now: Survey
+  readonly hasStreamsGroups?: boolean | undefined
   readonly commands: PlatformCommands
   readonly options: VerifyOptions
 }
@@ -135,7 +137,11 @@ const withTestTopic =
 const canaryCheck = withTestTopic((commands) =>
   commands.kafka('kafka-console-producer', ['--topic', MANUAL_TEST_TOPIC, '--producer-property', 'acks=all'], ['test']),
 )
-const groupsCheck = kafkaToolCheck('kafka-consumer-groups', '--describe', '--all-groups')
+const groupToolCheck =
+  (...args: readonly string[]): ManualCheck =>
+  ({ hasStreamsGroups = false, commands }) =>
+    listGroupTools(hasStreamsGroups).map((tool) => commands.kafka(tool, args))
+const groupsCheck = groupToolCheck('--describe', '--all-groups')
 const PERF_TEST_ARGS = ['--num-records', '100000', '--record-size', '1024', '--throughput', '-1']
 const loadCheck = withTestTopic((commands) =>
   commands.kafka('kafka-producer-perf-test', [
@@ -186,7 +192,7 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   event: ({ options: { event } }) =>
     event === null ? [] : [`curl -i -H 'content-type: application/json' -d '{"id":"test-1"}' ${shellQuote(event.url)}`],
   'group-offsets': groupsCheck,
-  'group-state': kafkaToolCheck('kafka-consumer-groups', '--list', '--state'),
+  'group-state': groupToolCheck('--list', '--state'),
   lag: groupsCheck,
   services: listNodesCheck,
   throughput: loadCheck,
@@ -216,6 +222,7 @@ export const mergeVerifyChecks = (...parts: readonly VerifyChecks[]): VerifyChec
 
 interface VerifyPartFindings extends VerifyChecks {
   readonly now: Survey
+  readonly hasStreamsGroups?: boolean | undefined
   /** Commands for people, by the id of the check, where they depend on more than the survey. */
   readonly manualCommands?: ReadonlyMap<string, readonly string[]>
 }
@@ -256,8 +263,9 @@ export const buildVerifyStep = (
     why,
     budget,
     resolve: async (world) => {
-      const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = await judge(world)
-      const input = { now, commands: world.platform.commands, options }
+      const judged = await judge(world)
+      const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = judged
+      const input = { now, commands: world.platform.commands, options, hasStreamsGroups: judged.hasStreamsGroups }
       const ofData = part === options.parts[0] ? await checkData(world, options.compareWithStore) : []
       // The checks of the data belong to the system. Another part shows them only if they find something.
       const shown = ofData.filter(({ result }) => part === 'system' || (result !== 'PASS' && result !== 'NOT_CHECKED'))

@@ -23,7 +23,6 @@ import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { type ClusterContents, isInfrastructureTopic } from '../../model/contents.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
-import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -153,13 +152,9 @@ const resolveCompleteLoss = async (
 }
 
 /** Returns the refusal and the manual steps for a platform on which kdr cannot build clusters. */
-const explainManualRebuild = (
-  platform: PlatformKind,
-  { how, because }: CompleteLoss,
-  restore: Message,
-): StepResolution<CompleteLoss> => ({
+const explainManualRebuild = ({ how, because }: CompleteLoss, restore: Message): StepResolution<CompleteLoss> => ({
   blocked: `${because}, and kdr cannot rebuild clusters on this platform`,
-  hint: how === 'lost' ? describeManualRebuild(platform, restore) : advise`restore the backup: ${restore}`,
+  hint: how === 'lost' ? describeManualRebuild(restore) : advise`restore the backup: ${restore}`,
 })
 
 /** Returns the restore command. It names this run's store, because the configuration may have another one. */
@@ -195,7 +190,7 @@ export const checkCompleteLoss = (
         }
       if (world.platform.rebuild !== null) return found
       const { cluster } = (await world.survey()).target
-      return explainManualRebuild(world.platform.kind, found.target, formatRestoreCommand(backup, cluster))
+      return explainManualRebuild(found.target, formatRestoreCommand(backup, cluster))
     },
     preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),
     summary: ({ because }) => because,

@@ -34,6 +34,7 @@ import {
   withClusterName,
 } from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
+import { locatePlatform } from '../../../wiring/location.ts'
 import { abortAfter } from '../../../wiring/timeouts.ts'
 import { openClusterJobRunner, openLabLookup } from '../../../wiring/world.ts'
 import { buildBackupRbac, buildDrillRbac, buildLoginRbac, INSTALL_LABELS } from './permissions.ts'
@@ -270,8 +271,15 @@ export const buildProtectManifests = (
   )
 }
 
-const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
-  const command = formatCreateSecretCommand(setting)
+const formatSecretNote = async (
+  setting: KdrPodSettings,
+  { platform }: ClusterSettings,
+  { env }: PodInvocation,
+): Promise<readonly string[]> => {
+  // Manifests can be printed without a kubeconfig. The command then names the configured context, if any.
+  const configured = platform.kind === 'kubernetes' ? platform : undefined
+  const location = await locatePlatform(platform, env).catch(() => configured)
+  const command = formatCreateSecretCommand(setting, location)
   return command === null ? [] : ['# First create the Secret with the credentials:', `#   ${command}`]
 }
 
@@ -330,7 +338,7 @@ export const buildKubernetesSchedule = async (
       : basePods.folder,
   }
 
-  const notes = [...formatSecretNote(backupPods), ...formatBucketNote(backupPods)]
+  const notes = [...(await formatSecretNote(backupPods, chosen.settings, invocation)), ...formatBucketNote(backupPods)]
   const [drillJobs, otherJobs] = [jobs.filter(({ drillsLab }) => drillsLab), jobs.filter(({ drillsLab }) => !drillsLab)]
   // `buildLoginRbac` asks Kubernetes. Skip it if kdr has read no policy from there, unless a KafkaUser is configured,
   // whose Secrets the pods will need.
@@ -359,7 +367,7 @@ export const buildKubernetesSchedule = async (
   // them.
   const drillPods = { ...baseDrillPods, folder: null, prefix: DEFAULT_NAME_PREFIX, jobTimeout }
   return {
-    notes: [...new Set([...notes, ...formatSecretNote(baseDrillPods)])],
+    notes: [...new Set([...notes, ...(await formatSecretNote(baseDrillPods, lab.settings, invocation))])],
     documents: [
       ...documents,
       ...buildCronJobManifests(drillJobs, drillPods, buildDrillRbac(DRILL_SERVICE_ACCOUNT, drillPods.namespace)),

@@ -1,10 +1,9 @@
-// Starts and resumes runs. A run is one execution of a runbook, which is the list of steps of a recovery, a restore, a
-// failover or a verification. `executeRun` is the entry to the engine, and proceeds in this order:
+// Starts and resumes runs. `executeRun` is the entry to the engine, and proceeds in this order:
 //
 // 1. Take the lock of the cluster, and write the start or the resume to the journal.
 // 2. For a new run without a terminal, make a dry run first (the preflight), to find refusals and missing flags.
 //    The engine's word for a dry run is "rehearsal".
-// 3. For a new run, save a survey, which is one reading of the cluster's state.
+// 3. For a new run, save a survey.
 // 4. Execute the steps in order (walk.ts and live.ts).
 // 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, choose the advice, run the
 //    team's own closing steps, and write the last line of the journal.
@@ -196,7 +195,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
     const folder = deps.store.create(run)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const parts = deps.scenario.steps(deps.options)
-    // `fence` is the lock's fencing token, a number that rises with each holder.
+    // `fence` is the lock's fencing token.
     const { mode, pastRunsSeconds, config, clusterFlags } = deps
     const startDetails = {
       run,
@@ -432,7 +431,6 @@ const runPreflight = async (context: RunContext): Promise<void> => {
       rehearsal.advice && fromAdviceRecord(rehearsal.advice),
       rehearsal.verdict,
     )
-  // The gates are the questions that the run would ask.
   const missing = approver.missingFlags(rehearsal.gates)
   if (missing.length > 0) throw new ApprovalMissingError(missing, rehearsal.gates)
 }

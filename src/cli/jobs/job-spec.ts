@@ -1,7 +1,5 @@
 // Builds the manifest of a Kubernetes Job that runs one kdr command, for --in-cluster and for CronJobs. This file also
 // has the flags of --in-cluster, and the function with which a worker (one pod of such a Job) finds out its number.
-//
-// A store is the folder or bucket that holds the backups.
 
 import type { BackupWorker } from '../../backup/shards/worker.ts'
 import { compact, omitUndefined } from '../../collections.ts'

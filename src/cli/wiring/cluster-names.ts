@@ -1,6 +1,6 @@
 // Works out which cluster the operator has named. There are two ways to name one:
-// - By its name, if it is in the configuration or is a lab (a practice cluster that kdr has started). The name comes
-//   from --cluster, else from KDR_CLUSTER, else from `default` in the configuration.
+// - By its name, if it is in the configuration or is a lab. The name comes from --cluster, else from KDR_CLUSTER, else
+//   from `default` in the configuration.
 // - By its location, with --bootstrap, --namespace, --context or --project. These flags win over KDR_CLUSTER and
 //   `default`.
 //

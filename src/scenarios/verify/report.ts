@@ -1,6 +1,5 @@
 // Holds what the three parts of `kdr verify` share: the options, the report of each part, the commands with which a
-// person can repeat each check, and the step that journals a part's report. A survey is one reading of the cluster's
-// state.
+// person can repeat each check, and the step that journals a part's report.
 
 import { type Decision, decide } from '../../engine/step.ts'
 import {

@@ -3,8 +3,6 @@
 //    it.
 // 2. `checkBackupCoverage` plans the restore, so that its problems show before the cluster is built.
 // 3. `acceptLossSinceBackup` asks the operator to accept that records written after the backup are lost for good.
-//
-// A survey is one reading of the cluster's state, and an aspect is one part of it.
 import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'

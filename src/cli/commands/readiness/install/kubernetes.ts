@@ -1,8 +1,8 @@
 // Builds the Kubernetes manifests that `kdr readiness install` prints: CronJobs for backups and drills, with their
 // configuration, permissions and volume, and Deployments for continuous backups (`kdr protect`) and for metrics.
 //
-// A drill breaks a cluster on purpose. So drills are scheduled only for a practice cluster of kdr (a lab), or for a
-// namespace that is marked disposable.
+// A drill breaks a cluster on purpose. So drills are scheduled only for a lab, or for a namespace that is marked
+// disposable.
 import { createHash } from 'node:crypto'
 import { compact } from '../../../../collections.ts'
 import { DEFAULT_PROTECT_ADDRESS } from '../../../../config/backup.ts'

@@ -1,7 +1,7 @@
 // Notes when a run has last missed an answer, in a survey or in a request of a task. ask-again.ts waits by it.
 
 import { hasCode } from '../errors.ts'
-import { hasAnyAnswer, hasMissedAnswer, isMissedAnswer } from '../model/missed-answers.ts'
+import { hasAnyAnswer, hasMissedAnswer, isMissedAnswer, isPlatformAway } from '../model/missed-answers.ts'
 import type { Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import { interceptRequests } from '../ports/intercept.ts'
@@ -11,10 +11,12 @@ const NEVER = Number.NEGATIVE_INFINITY
 
 export class AnswerLog {
   readonly #clock: Clock
-  /** Until Kafka or its quorum has answered once, silence more likely means a wrong address than a bad network. */
+  /** Until Kafka has answered once, silence more likely means a wrong address or login than a bad network. */
   #hasContact = false
   /** The times are those of the monotonic clock. */
   readonly missedAt: Record<'survey' | 'read' | 'change', Millis> = { survey: NEVER, read: NEVER, change: NEVER }
+
+  platformAwayAt: Millis = NEVER
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -30,6 +32,7 @@ export class AnswerLog {
   }
 
   noteError(error: unknown, kind: keyof AnswerLog['missedAt']): void {
+    if (isPlatformAway(error)) this.platformAwayAt = this.#clock.monotonic()
     if (isMissedAnswer(error) || (kind === 'change' && hasCode(error, 'outcome-unknown')))
       this.missedAt[kind] = this.#clock.monotonic()
   }

@@ -79,7 +79,8 @@ export const createRepeatRule = (context: RunContext) => {
     const now = world.clock.monotonic()
     firstFailureAt ??= now
     failures += 1
-    const isNodeKnownDown = surveyMemory.last !== null && isAnyNodeDown(surveyMemory.last)
-    return now - firstFailureAt < world.stallTimeout && (!isNodeKnownDown || failures < ATTEMPTS_IN_OUTAGE)
+    const mayBeOutage =
+      answers.platformAwayAt < attemptBeganAt && surveyMemory.last !== null && isAnyNodeDown(surveyMemory.last)
+    return now - firstFailureAt < world.stallTimeout && (!mayBeOutage || failures < ATTEMPTS_IN_OUTAGE)
   }
 }

@@ -1,6 +1,7 @@
 // Tells a missed answer from an outage. An answer is missed if its server may be running, and has not refused kdr.
 
-import { hasCode } from '../errors.ts'
+import { isPlainObject } from '../collections.ts'
+import { hasCode, KdrError } from '../errors.ts'
 import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from './node.ts'
 import { findBrokerNode, type Survey } from './survey.ts'
@@ -66,28 +67,38 @@ export const hasMissedAnswer = (survey: Survey): boolean =>
     .filter(wasAsked)
     .some((fact) => isUnknownBecause(fact, 'timeout'))
 
-/** Whether Kafka or its quorum has answered, or the platform shows that no node runs which could. */
-export const hasAnyAnswer = ({ brokers, coordination, contents, members }: Survey): boolean =>
+/** Whether Kafka has answered a request that needs a login, or kdr sees the outage that keeps it from answering. */
+export const hasAnyAnswer = ({ brokers, coordination, contents, members, partitions }: Survey): boolean =>
   contents.known ||
-  (coordination.known && coordination.value.quorum.known) ||
-  (brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable))) ||
+  partitions.known ||
+  (coordination.known && isKnownFalse(coordination.value.quorum)) ||
+  (brokers.known && brokers.value.some(({ logDirs }) => logDirs.known)) ||
   (members.known && !members.value.some((node) => node.roles.includes('broker') && mayRun(node)))
+
+/** Whether the platform's own server has not answered, or only with a 5xx status. No dead node explains that. */
+export const isPlatformAway = (error: unknown): boolean =>
+  hasCode(error, 'docker-unreachable', 'kubernetes-unreachable', 'too-many-requests') ||
+  (error instanceof KdrError &&
+    error.code === 'kubernetes-error' &&
+    isPlainObject(error.cause) &&
+    Number(error.cause['code']) >= 500)
 
 /** Whether a request has failed for lack of an answer. */
 export const isMissedAnswer = (error: unknown): boolean =>
   toUnknownCode(error) === 'timeout' ||
+  isPlatformAway(error) ||
   hasCode(
     error,
     'broker-silent',
     'broker-unreachable',
     'connect-silent',
     'connect-unreachable',
-    'docker-unreachable',
+
     'host-unreachable',
-    'kubernetes-unreachable',
+
     'no-broker-answered',
     'registry-silent',
     'registry-unreachable',
-    'too-many-requests',
+
     'zookeeper-unreachable',
   )

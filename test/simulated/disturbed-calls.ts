@@ -83,7 +83,9 @@ export const planDisturbances = async (id: string, seed: number) => {
   const cases = [...repetitions.values()].flatMap((indexes) => {
     const index = indexes[seed % indexes.length]!
     const call = usual.calls[index]!
-    const ways: Disturbance[] = ['fails', 'times out', 'is silent for 60 s']
+    // A run does not wait a minute for a Kafka that has never answered it.
+    const isFirstContact = call.task === usual.calls.find(({ task }) => task !== '')?.task
+    const ways: Disturbance[] = isFirstContact ? ['fails', 'times out'] : ['fails', 'times out', 'is silent for 60 s']
     return [...ways, ...(call.isChange ? (['loses its answer'] as const) : [])].map((how) => ({ ...call, index, how }))
   })
   /** Describes each of these runs that ends differently from the undisturbed one. */

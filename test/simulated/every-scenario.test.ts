@@ -187,7 +187,7 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
   it('plans no change on a healthy cluster when a part of its state could not be read', async () => {
     const simulation = worldOf(mode)
     const { deps } = await depsFor(entry, simulation)
-    const survey = await surveyOf({ deps })
+    const survey = await deps.observe([...STANDARD_ASPECTS, ...(entry.aspects ?? [])], null, NO_ABORT)
     expect((await rehearse({ ...deps, observe: async () => survey })).exit, 'a healthy cluster').not.toBe('ok')
     for (const dim of listUnknownVariants(survey)) {
       const result = await rehearse({ ...deps, observe: async () => dim.survey })

@@ -230,7 +230,7 @@ describe('the recovery from a complete loss', () => {
       why: expect.stringMatching(/all disks of .* are lost, and kdr cannot rebuild clusters on this platform/),
       hint: expect.stringMatching(
         new RegExp(
-          `kubectl get pv.* deploy the cluster again .*: kdr backup restore ${loss.name} all --store \\S+ --cluster simulated$`,
+          `look for volumes that no node uses.* deploy the cluster again .*: kdr backup restore ${loss.name} all --store \\S+ --cluster simulated$`,
         ),
       ),
     })

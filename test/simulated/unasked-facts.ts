@@ -69,6 +69,8 @@ const createTrapSetter = (reader: string, asked: readonly SurveyAspect[] = []) =
   }
   // Polls compare surveys, so the same survey gets the same copy.
   return (now: Survey): Survey => {
+    // A test may compose a run from the runbook of another, which has its traps already.
+    if (originals.has(now)) return now
     const copy = trapped.get(now) ?? setTraps(now)
     trapped.set(now, copy)
     originals.set(copy, now)

@@ -464,7 +464,7 @@ const CASES: readonly Case[] = [
     survey: recovering(withDeadBroker(makeHealthySurvey(), 2)),
     verdict: 'single-broker',
     brokers: [2],
-    because: /recovering/,
+    because: /loading its logs/,
   },
   {
     name: 'a broker that runs, unregistered and silent',

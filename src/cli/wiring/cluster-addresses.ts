@@ -3,6 +3,7 @@
 // local processes.
 
 import { systemClock } from '../../adapters/system/clock.ts'
+import { listCutOffSets } from '../../engine/cut-off-sets.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { findUnknownNodeRoles, formatRolesHint } from '../../judgement/unknown-roles.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -12,6 +13,7 @@ import { isRunOfScenario } from '../../model/run-id.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import type { RunStore } from '../../ports/run-store.ts'
+import { readRunSummary } from '../../report/history.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import type { Millis } from '../../units.ts'
 import type { ChosenCluster } from './cluster-names.ts'
@@ -48,11 +50,7 @@ const listPlannedNodes = async (
  * and yet kdr must open the cluster, to say so and to resume that run.
  */
 const hasCutOffSet = async ({ openLocalRuns }: NodeSources, platform: PlatformReader, signal: AbortSignal) => {
-  const [store, { listCutOffSets }, { readRunSummary }] = await Promise.all([
-    openLocalRuns(),
-    import('../../engine/cut-off-sets.ts'),
-    import('../../report/history.ts'),
-  ])
+  const store = await openLocalRuns()
   for (const run of store.list().filter((id) => isRunOfScenario(id, 'multi-broker'))) {
     const { started, lines } = readRunSummary(store, run)
     if (started === null || listCutOffSets(lines).length === 0) continue

@@ -12,6 +12,7 @@ import { type ClusterSighting, type PlatformLocation, readRunLocation } from '..
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import type { RunStore } from '../../ports/run-store.ts'
+import { hasRunRecovered, listRunSummaries } from '../../report/history.ts'
 import type { RebuildOptions } from '../../scenarios/scenario.ts'
 import { parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -64,7 +65,6 @@ export const saveLocation = async (
 
 /** Older releases have left only journals. A run that has not recovered may have looked in the wrong place. */
 const listRecoveries = async (runs: RunStore, cluster: string): Promise<readonly ClusterSighting[]> => {
-  const { hasRunRecovered, listRunSummaries } = await import('../../report/history.ts')
   return listRunSummaries(runs)
     .filter(hasRunRecovered)
     .flatMap(({ started }) => {

@@ -30,14 +30,22 @@ const recoverFromZero = async (effects: readonly string[], ...flags: readonly st
   )
 }
 
-it('starts two pods of a Parallel StatefulSet together', { timeout: TIMEOUT_MS }, async () => {
+it('starts two pods of a Parallel StatefulSet before it waits for either', { timeout: TIMEOUT_MS }, async () => {
   const events = await recoverFromZero(['delete'], '--parallel-pods')
   const plan = events.find(({ type, step }) => type === 'step.settled' && step === 'plan-starts')
   expect(plan?.['detail']).toContain('brokers 2, 3 together')
   await deployment.healthy()
-  const created = read('pod/kafka-2', '.metadata.creationTimestamp')
-  const ready = read('pod/kafka-1', '.status.conditions[?(@.type=="Ready")].lastTransitionTime')
-  expect(Date.parse(created)).toBeLessThan(Date.parse(ready))
+  // A pod of the lab is ready sooner than kdr has checked the next one, so the pods' own times show nothing.
+  const results = events.filter(
+    ({ type, step }) =>
+      ['step.settled', 'step.nothing'].includes(type) && ['start-broker', 'await-rejoin'].includes(`${step}`),
+  )
+  expect(results.slice(-4)).toMatchObject([
+    { key: 'start-broker[2]', detail: 'kafka-1 is starting' },
+    { key: 'start-broker[3]', detail: 'kafka-2 is starting' },
+    { key: 'await-rejoin[2]' },
+    { key: 'await-rejoin[3]' },
+  ])
   expect(read('statefulset/kafka', '.spec.podManagementPolicy')).toBe('OrderedReady')
 })
 

@@ -99,6 +99,10 @@ clusters:
   #         zookeeper: app=zookeeper
   #         # Only if the namespace has several clusters.
   #         release: orders
+  #       # For admission policies: metadata of the pod through which kdr reads the disk of a stopped node.
+  #       diskPod:
+  #         labels: { app: kdr-disk }
+  #         annotations: { example.com/owner: platform }
   #     # docker:
   #     #   # The compose project: docker compose ls prints its name.
   #     #   project: kafka

@@ -36,6 +36,7 @@ import {
   joinTruncatedBy,
   listNames,
 } from '../findings.ts'
+import { hasRebooted } from '../loss/baseline.ts'
 import {
   compareOfflinePartitions,
   compareReplicas,
@@ -369,6 +370,28 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
   )
 }
 
+/**
+ * Refuses if the broker may become leader after a reboot, which can cost its last writes, while a running broker has a
+ * log of that partition that kdr could not read. A stopped broker does not count, because its machine may be dead.
+ */
+const checkUnreadFollower = (
+  now: Survey,
+  { disks }: ReplicaFacts,
+  mayLead: readonly ReplicaComparison[],
+  broker: number,
+): GuardRefusal | null => {
+  const isRunningUnread = (id: number) => disks.get(id)?.known === false && isBrokerUp(now, id)
+  const atRisk = mayLead.filter(
+    ({ copies, unread }) =>
+      unread.some(isRunningUnread) && copies.some((copy) => copy.broker === broker && hasRebooted(copy)),
+  )
+  if (atRisk.length === 0) return null
+  const because =
+    `broker ${broker} may become the leader of these partitions, and may have lost its last writes in a reboot. ` +
+    'kdr could not read the disk of a running broker, which would delete any records that only it has'
+  return refuseAsDataLoss(because, listNames(atRisk), adviseReadableDisk(), true)
+}
+
 const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): Refusals => {
   const asFollower = [checkLeaderEnds(now, facts, broker), checkRunningDisks(now, facts, broker)]
   // `noEmptyDiskLeaderGuard` keeps a broker from leading with a disk that is empty or not mounted. Its other disks may
@@ -380,6 +403,7 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): Refusals
   const mayLead = offline.filter(({ replicas, eligible }) => (eligible ?? replicas).includes(broker))
   return [
     checkUnreadDisk(facts, mayLead, broker),
+    checkUnreadFollower(now, facts, mayLead, broker),
     checkDamagedCopy(mayLead, broker),
     checkContestedCopy(mayLead, broker),
     checkLaggingCopy(now, facts, mayLead, broker),

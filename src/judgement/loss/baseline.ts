@@ -113,7 +113,7 @@ const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly 
  * Whether the machine has booted since its broker last wrote a record. A killed process or container does not count.
  * `machineSince` is the time of the last boot.
  */
-const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
+export const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
   machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
 
 /**

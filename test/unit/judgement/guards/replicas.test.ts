@@ -7,7 +7,8 @@ import {
   recordLossOnNodesGuard,
   recordLossOnRestartGuard,
 } from '../../../../src/judgement/guards/replicas.ts'
-import type { ReplicaFacts } from '../../../../src/judgement/loss/compare-replicas.ts'
+import type { DiskListing, ReplicaFacts } from '../../../../src/judgement/loss/compare-replicas.ts'
+import { mapKnown } from '../../../../src/model/known.ts'
 import type { LogSignal } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import {
@@ -280,4 +281,23 @@ it('blocks a folder of another topic only with ZooKeeper, which would never repl
   for (const disk of [WHOLE, makeReplicaLog(10, { topicId: null }), null]) expect(check(now, disk)).toBeNull()
   for (const other of [healthy, hiding(now, 'partitions'), hiding(now, 'coordination')])
     expect(check(other, FOREIGN)).toBeNull()
+})
+
+it('refuses a rebooted leader only while a running replica has an unread disk', () => {
+  const judge = (now: Survey, machineSince: number, isListed = true) => {
+    const facts = makeReplicaFacts([WHOLE.map((each) => ({ ...each, machineSince })), null, WHOLE])
+    const disks = new Map(
+      [...facts.disks].map(([id, listing]) => [
+        id,
+        mapKnown(listing, (each): DiskListing => ({ ...each, lastWriteAt: 100 })),
+      ]),
+    )
+    if (!isListed) disks.delete(2)
+    return starting(1)([now, [], { disks }]).map(({ force }) => force?.partitions)
+  }
+  const running = withOrders([1, 3].reduce(withDeadBroker, healthy), [{ leader: -1, isr: [1] }])
+  expect(judge(running, 200)).toEqual([['orders-0']])
+  expect(judge(running, 50)).toEqual([])
+  expect(judge(running, 200, false)).toEqual([])
+  expect(judge(offline, 200)).toEqual([])
 })

@@ -247,11 +247,17 @@ export const readUnmountedDisks = async (
   if (claims.length === 0)
     throw new KdrError(`${entry.name} has no volume claim that kdr could read`, { code: 'disk-unreachable' })
 
-  // Each claim is mounted whole, because the folder of its subPath may not exist yet.
+  // Each claim is mounted whole, because the folder of its subPath may not exist yet. A claim with several
+  // mounts gets one volume: the kubelet never starts a pod that lists a claim twice.
+  const names = [...new Set(claims.map(({ claim }) => claim))]
   const request = {
     purpose: 'look-at-disks' as const,
-    mounts: claims.map((_, at) => ({ name: `v${at}`, mountPath: `/kdr/${at}`, readOnly: true })),
-    volumes: claims.map(({ claim }, at) => ({
+    mounts: claims.map(({ claim }, at) => ({
+      name: `v${names.indexOf(claim)}`,
+      mountPath: `/kdr/${at}`,
+      readOnly: true,
+    })),
+    volumes: names.map((claim, at) => ({
       name: `v${at}`,
       persistentVolumeClaim: { claimName: claim, readOnly: true },
     })),

@@ -18,7 +18,7 @@ export const SETTLE_TIMEOUT_MS = seconds(30)
 /** What an attempt still lacks. */
 interface OpenQuestion {
   readonly unknown: Message
-  /** It was refused or is not offered, so waiting cannot help. */
+  /** The fact was refused or is not offered, so waiting cannot help. */
   readonly isFinal?: boolean
   /** The operator has chosen to go on without it, so kdr waits only for the cluster to settle. */
   readonly isForced?: boolean

@@ -292,7 +292,7 @@ export class RunContext {
   readonly open = new Map<string, unknown>()
   /** The keys of the steps that this process has finished, skipped, or found nothing to do for. */
   readonly passed = new Set<string>()
-  /** Those of them that have `failedReads`. Steps that share their reads have one entry. */
+  /** The passed steps that have `failedReads`. Steps that share their reads have one entry. */
   readonly passedReaders = new Map<FailedReads, { readonly step: Step; readonly key: string }>()
   /**
    * The keys of the changing steps that a resume neither checks nor repeats, because clients may have written since.

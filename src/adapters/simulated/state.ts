@@ -183,7 +183,7 @@ export interface SimStatefulSet {
   ordered: boolean
   /** While this is set, the StatefulSet creates no pods. It is used during the injection of a fault. */
   isPaused: boolean
-  /** It was deleted without its pods. */
+  /** The StatefulSet was deleted without its pods. */
   isDeleted?: boolean
 }
 

@@ -139,7 +139,7 @@ const BAD_CONTAINER_PATTERN =
 /** The scheduler's words for a volume that no working Kubernetes node can mount. */
 const STRANDED_VOLUME_PATTERN =
   /volume node affinity conflict|PersistentVolume's node affinity|non-existent persistentvolume|not found/
-/** Its words for a Kubernetes node that is only full or cordoned. */
+/** The scheduler's words for a Kubernetes node that is only full or cordoned. */
 const BUSY_NODE_PATTERN = /Insufficient|Too many pods|unschedulable/
 /** The events by which the Cluster Autoscaler and Karpenter announce a new Kubernetes node for a pod. */
 const SCALE_UP_REASONS = ['TriggeredScaleUp', 'Nominated']

@@ -29,9 +29,10 @@ const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/backup-drill|commands/unreachable|commands/escalate|commands/completion|*/policies)',
   'unit/cli/commands/readiness/install/environment',
-  'unit/cli/commands/(recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
+  'unit/cli/commands/(show|same-numbers|recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
   'unit/adapters/process/(rebuild|control)',
   'unit/adapters/s3/aws-settings',
+  'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images)',
   'unit/model/memory-heap-growth',
   'unit/cli/(help|replaced|run/team-runs|commands/backup/verify/in-cluster)',
   'released/(commands|opens-*)',
@@ -56,6 +57,7 @@ const SLOW_FILES = take(
 const SIMULATION_FILES = take(
   'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
   'simulated/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
+  'simulated/(full-disks|old-disks|healed-nodes|blackout|missed-answers)',
   'simulated/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 

@@ -54,14 +54,21 @@ const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(15) }
 const EFFECT_LINE_TYPES: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
 const KILL_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
 
-/** The first line of each type. `after` adds the lines around effects, or every line with KDR_KILLS=all. */
-const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[]): readonly number[] => {
+/**
+ * The lines around effects; for `torn`, only those of the first effect. The engine treats the other lines alike in every
+ * case, so only the first case of a file adds one line of each type. KDR_KILLS=all does so for every case, and takes every
+ * line for `after`.
+ */
+const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[], isFirstCase: boolean): readonly number[] => {
   const types = lines.map((line) => (JSON.parse(line) as { readonly type: string }).type)
-  return types.flatMap((type, at) =>
-    types.indexOf(type) === at || (kind === 'after' && (KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type)))
-      ? [at + 1]
-      : [],
-  )
+  return types.flatMap((type, at) => {
+    const isFirstOfType = types.indexOf(type) === at
+    const isChosen =
+      KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type)
+        ? kind === 'after' || isFirstOfType
+        : isFirstCase && isFirstOfType
+    return isChosen ? [at + 1] : []
+  })
 }
 
 const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | 'torn') => {
@@ -89,7 +96,9 @@ export const describeKills = (cases: readonly KillCase[]): void =>
         } = await executeRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
-        for (const line of selectKillLines(kind, unkilled.store.find(run).read().lines)) {
+        const lines = selectKillLines(kind, unkilled.store.find(run).read().lines, killCase === cases[0])
+        expect(lines).not.toEqual([])
+        for (const line of lines) {
           const { second, result } = await killAndResume(killCase, line, kind)
           expect(result?.outcome ?? outcome, `line ${line}: ${result?.why}`).toBe(outcome)
           expect(end(second), `line ${line}`).toEqual(end(unkilled))

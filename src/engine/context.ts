@@ -19,9 +19,10 @@ import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { FollowUp, Opening, StepFindings } from '../model/verdict.ts'
 import type { Clock } from '../ports/clock.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
-import { type Instant, type Millis, minutes, seconds } from '../units.ts'
+import { type Instant, type Millis, seconds } from '../units.ts'
 import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
@@ -187,8 +188,6 @@ export const buildReadPreview = (
   projected,
   ...(step.isRoutine?.(target) === true && { routine: true }),
 })
-
-const DEFAULT_STALL_TIMEOUT_MS = minutes(5)
 
 /** The last survey of a run, and in `finding` the results of its probes, such as the test with real records. */
 export interface SurveyMemory {

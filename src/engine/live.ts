@@ -53,7 +53,7 @@ import {
   restoreDecision,
   retakeUnusableDecisions,
 } from './step-migration.ts'
-import { computeExtraTimeout, computeStepTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
+import { computeExtraTimeout, computeWorkTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
 import type { StepInterpreter } from './walk.ts'
 
@@ -385,7 +385,7 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
 /** Calls the step's `resolve` once, within its deadline. */
 const resolveOnce = async (context: RunContext, step: Step, key: string): Promise<StepResolution<unknown>> => {
   const { clock } = context.deps.ports
-  const timeout = startStallTimeout(clock, step.budget.deadline, context.deps.interrupt.signal)
+  const timeout = startStallTimeout(clock, computeWorkTimeout(context, step), context.deps.interrupt.signal)
   // The time of a survey does not count against the step's deadline. A survey has its own, which may be longer in a
   // large cluster or with --timeout.
   const survey: RunContext['world']['survey'] = (aspects) => {
@@ -413,7 +413,7 @@ const resolveStep = async (
       return resolveOnce(context, step, key)
     },
     (each) => ('unknown' in each ? each : null),
-    createStepReporter(context, step, key, { onProgress: () => step.budget.deadline }),
+    createStepReporter(context, step, key, { onProgress: () => context.world.stallTimeout }),
   )
   if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
@@ -475,7 +475,7 @@ const actOnce = async (
   const { journal, deps, world } = context
   // The first Ctrl-C does not abort the action, which has its own deadline. The action is aborted only if another kdr
   // takes the run over.
-  const timeout = startStallTimeout(deps.ports.clock, computeStepTimeout(context, step), deps.sharing?.lost)
+  const timeout = startStallTimeout(deps.ports.clock, computeWorkTimeout(context, step), deps.sharing?.lost)
   const { signal: limit } = timeout
   const writes = pauseWhileLockExpired(context, timeout)
   const actWorld = {

@@ -283,7 +283,8 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   deps.interrupt.signal.throwIfAborted()
 
   const savedFilesBefore = rehearsal.savedFiles.length
-  const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => step.budget.deadline)
+  const deadline = step.budget.deadline ?? world.stallTimeout
+  const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => deadline)
   // Resolving may take hours, for example when it reads a whole backup.
   const resolution = continueIfAllowed(
     await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal),

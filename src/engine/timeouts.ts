@@ -2,6 +2,7 @@
 // take days, but a stalled copy times out. Work without measurable progress must finish within its deadline.
 import { type ExtendableTimeout, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import { formatDuration, type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { Step, StepProgress } from './step.ts'
@@ -102,5 +103,14 @@ export const computeExtraTimeout = ({ deps: { timeout = 0 }, surveyMemory: { las
     last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0,
   )
 
-export const computeStepTimeout = (context: RunContext, { budget }: Step): Millis =>
-  budget.deadline + (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)
+const computeTimeout = (context: RunContext, { budget }: Step, usual: Millis): Millis =>
+  Math.max(budget.deadline ?? usual, context.deps.stallTimeout ?? 0) +
+  (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)
+
+/** Limits `resolve` and `act`. A short stall timeout does not cut them off, as they may be stopping a node cleanly. */
+export const computeWorkTimeout = (context: RunContext, step: Step): Millis =>
+  computeTimeout(context, step, DEFAULT_STALL_TIMEOUT_MS)
+
+/** Limits the wait for `done`. */
+export const computeSettleTimeout = (context: RunContext, step: Step): Millis =>
+  step.budget.settleTimeout ?? computeTimeout(context, step, context.world.stallTimeout)

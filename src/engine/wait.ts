@@ -20,7 +20,7 @@ import { encodeJournalValue } from './journal-values.ts'
 import { RepairNeeded, SecondFailure, StepFailure } from './outcome.ts'
 import { isWriteStep, type Step, type StepProgress } from './step.ts'
 import { checkProofValidity, publishDecision } from './step-migration.ts'
-import { computeStepTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
+import { computeSettleTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
 
 /** Progress whose advice has been turned into text. The repair stays advice, as it may give the next command. */
 type ShownProgress = Spelt<Omit<StepProgress, 'repair'>> & Pick<StepProgress, 'repair'>
@@ -255,8 +255,7 @@ export const settleStep = async (
 ): Promise<void> => {
   const { journal, deps, world } = context
   const { clock } = deps.ports
-  const timeout = step.budget.settleTimeout ?? computeStepTimeout(context, step)
-  const deadline = Math.max(timeout, step.minTimeout?.(target) ?? 0)
+  const deadline = Math.max(computeSettleTimeout(context, step), step.minTimeout?.(target) ?? 0)
 
   let tracked = target
   const result = await waitUntilDone({

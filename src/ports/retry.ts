@@ -1,8 +1,11 @@
 // Holds the two ways to try again: `poll` repeats until a value is right, and `retry` repeats while a call throws. Both
 // try at least once, check their limits after each attempt, and never sleep after the last one. So the last attempt
 // ends at or after the timeout.
-import type { Millis } from '../units.ts'
+import { type Millis, minutes } from '../units.ts'
 import type { Clock } from './clock.ts'
+
+/** How long a run waits without an answer or progress, unless `--stall-timeout` says otherwise. */
+export const DEFAULT_STALL_TIMEOUT_MS: Millis = minutes(5)
 
 type RetryClock = Pick<Clock, 'monotonic' | 'sleep'>
 

@@ -67,7 +67,7 @@ const unpauseOperator = (disks: ReplicaDisks): Step =>
     effect: 'change',
     recheckOnResume: true,
     aspects: ['members'],
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     guards: [...heldNodesFitGuards(), recordLossOnNodesGuard(disks.facts, (_, { members }) => members)],
     resolve: async (world) => {
       const now = await world.survey()
@@ -122,7 +122,7 @@ const pauseOperator = (
     recheckOnResume: true,
     undo: unpauseOperator(disks),
     aspects: ['members'],
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     guards: [],
     resolve: async (world) => {
       const now = await world.survey()
@@ -168,7 +168,7 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
     recheckOnResume: true,
     undo: unpauseOperator(disks),
     aspects: ['members'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     guards: [],
     resolve: async (world) => {
       const now = await world.survey(['members'])

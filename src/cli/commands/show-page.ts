@@ -10,6 +10,7 @@ import { formatKdrCommand, spellCommands } from '../../model/advice.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import type { KdrLine, PageAction, PageCommand, PageTexts } from '../../scenarios/by-hand/text.ts'
 import { SCENARIOS } from '../../scenarios/index.ts'
 import { formatDuration } from '../../units.ts'
@@ -104,7 +105,7 @@ const formatOwnStep = (page: RunbookPage, own: OwnStep): readonly Paragraph[] =>
 }
 
 const describeTask = ({ id, title, effect, budget }: Step): string => {
-  const { expected, deadline, settleTimeout } = budget
+  const { expected, deadline = DEFAULT_STALL_TIMEOUT_MS, settleTimeout } = budget
   const settling = settleTimeout === undefined ? '' : `, or ${formatDuration(settleTimeout)} while it checks the result`
   const time = `usually ${formatDuration(expected)}, gives up after ${formatDuration(deadline)} without progress`
   return `${title} (\`${id}\`; ${effect}: ${GATE_TEXT_BY_EFFECT[effect]}; ${time}${settling})`

@@ -31,10 +31,11 @@ export interface StepBasics<T> {
   readonly resolve: (world: ReadWorld) => Promise<StepResolution<T>>
   readonly budget: {
     readonly expected: Millis
-    readonly deadline: Millis
-    /** The deadline is meant for a small cluster, and grows for a large one. See `computeStepTimeout`. */
+    /** Only for work that may show no progress for longer than the default stall timeout. */
+    readonly deadline?: Millis
+    /** The deadline is meant for a small cluster, and grows for a large one. See timeouts.ts. */
     readonly scalesWithCluster?: true
-    /** Replaces the deadline in the wait for `done`, if the action may take days but its result must show soon. */
+    /** A fixed limit of the wait for `done`, if the result must show within a known time, as a session's expiry. */
     readonly settleTimeout?: Millis
   }
   /** Set if the step reads something that no survey reads again, such as a disk. */

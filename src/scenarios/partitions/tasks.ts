@@ -24,7 +24,7 @@ import { createReplicaDisks, readLeaderEpochEndOffsets } from '../../steps/parti
 import { repairStuckReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { decideIncident } from '../../steps/polling.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { plural, seconds } from '../../units.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 import { watchNodes, wireVerification } from '../shared-tasks.ts'
 import { describeUnclear, resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
@@ -35,7 +35,7 @@ const identifyStuckPartitions = (ifNeeded?: boolean) =>
     title: 'Find the partitions that are stuck',
     brief: true,
     why: 'kdr reads the logs of the brokers, the throttles and the open transactions. Each cause has its own repair.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     judge: (now) => resolveStuckPartitions(now, ifNeeded),
     summary: ({ because }) => because,
   })
@@ -70,7 +70,7 @@ const findHangingTransactions = (): Decision<TransactionAborts> =>
     title: 'Find transactions that no coordinator will end',
     isRoutine: ({ transactions }) => transactions.length === 0,
     why: 'kdr looks twice: a transaction that is just ending looks like a hanging one.',
-    budget: { expected: seconds(5), deadline: minutes(1) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const first = await world.survey()
       const missed = findMissedFact(first, 'transactions')
@@ -125,7 +125,7 @@ const abortHangingTransactions = (found: Decision<TransactionAborts>): Step => {
     why: 'read_committed consumers and the log cleaner cannot get past a transaction that never ends (KIP-664).',
     effect: 'delete',
     aspects: ['partitions', 'transactions'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
       if (found.value().transactions.length === 0) return { nothing: 'kdr found no hanging transaction' }
@@ -186,7 +186,7 @@ const requireCleanersWork = (): Step =>
     id: 'demand-cleaners',
     title: 'Check that no log cleaner has stopped',
     why: 'A cleaner that meets the same cause again stops again.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers', 'partitions'))

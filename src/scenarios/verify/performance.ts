@@ -87,7 +87,7 @@ export const verifyPerformance = (
   buildVerifyStep('performance', options, {
     title: 'Compare the speed with what it was',
     why: 'After a recovery, a cluster may work and still be much slower than before.',
-    budget: { expected: seconds(3), deadline: minutes(3) },
+    budget: { expected: seconds(3) },
     judge: async (world) => {
       const { thresholds, baseline } = options
       const failedLoad =

@@ -229,7 +229,7 @@ interface VerifyPartFindings extends VerifyChecks {
 interface VerifyStepSpec {
   readonly title: string
   readonly why: string
-  readonly budget: { readonly expected: Millis; readonly deadline: Millis }
+  readonly budget: { readonly expected: Millis; readonly deadline?: Millis }
   readonly judge: (
     world: ReadWorld,
   ) => Promise<VerifyPartFindings & Partial<Pick<VerifyPartReport, 'inventory' | 'groups' | 'load'>>>

@@ -16,7 +16,7 @@ import { type ApplicationProblems, checkApplicationHealth, sendTestEvent } from 
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { type ProbeFailures, reportInsteadOfFailing, runLoadTest } from '../../steps/checks/verify-probes.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
-import { hours, minutes, seconds } from '../../units.ts'
+import { hours, seconds } from '../../units.ts'
 import { type MemberlessGroupFinder, selectApplications, verifyApplications } from './application.ts'
 import type { VerifyPart } from './id.ts'
 import { type LoadTestHolder, verifyPerformance } from './performance.ts'
@@ -104,7 +104,7 @@ const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
     why: 'A check that kdr could not do counts as unknown, never as passed.',
     proves: 'recovery',
     examined: () => toEvidence(checks().filter(({ result }) => result === 'PASS').length, 'check'),
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async () => {
       const all = checks()
       const grade = computeOverallGrade(all)

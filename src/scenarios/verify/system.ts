@@ -33,7 +33,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { didCanaryPassBroker } from '../../steps/checks/canary.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { loadSchemaManifest } from '../../steps/registry/assess.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import {
   buildVerifyStep,
   mergeVerifyChecks,
@@ -235,7 +235,7 @@ export const verifySystem = (
   buildVerifyStep('system', options, {
     title: 'Check nodes, quorum, partitions, disks and services',
     why: 'Every pod can be ready while partitions lack replicas, tasks have failed, or a disk is almost full.',
-    budget: { expected: seconds(10), deadline: minutes(5) },
+    budget: { expected: seconds(10) },
     judge: async (world) => {
       const expected = await loadExpectedSchemas(world, options)
       const judgeOnce = async () => {

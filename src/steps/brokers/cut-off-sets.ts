@@ -7,7 +7,7 @@ import { joinTruncatedNames } from '../../judgement/findings.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatKubectl } from '../../ports/platform.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 
 interface SavedSets {
   readonly sets: readonly { readonly name: string; readonly path: string }[]
@@ -20,7 +20,7 @@ export const createCutOffSets = (): Step =>
     why: 'The run was cut off while it recreated the StatefulSet. Without it, Kubernetes starts no broker.',
     effect: 'change',
     recheckOnResume: true,
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     // The StatefulSet gets the pods that it had before, so this starts no broker that kdr was keeping stopped.
     guards: [],
     resolve: async (world) => {

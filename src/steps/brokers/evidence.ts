@@ -17,7 +17,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { LogEndOffsets, Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { plural, seconds } from '../../units.ts'
 import type { FailedBrokerInputs } from './failed-broker.ts'
 import type { BrokerOutage } from './outage.ts'
 import { surveyAfterSilence } from './relapse.ts'
@@ -68,7 +68,7 @@ export const captureBrokerEvidence = ({ from: failedBroker }: FailedBrokerInputs
   buildEvidenceStep({
     id: 'capture-evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
-    budget: { expected: seconds(5), deadline: minutes(1) },
+    budget: { expected: seconds(5) },
     sentence: 'save logs and metadata in the folder of the run',
     listNodes: () => [failedBroker.value().member],
     verb: 'kept',
@@ -159,7 +159,7 @@ export const classifyBrokerFailure = ({ from: failedBroker }: FailedBrokerInputs
     brief: ({ kind, because }) => (kind === 'killed' ? because : advise`${kind}: ${because}`),
     why: 'A restart does not repair a full disk, a wrong identity or a lost machine. It makes log recovery longer.',
     aspects: ['signals'],
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const { broker, member } = failedBroker.value()
       const now = await surveyAfterSilence(world, broker)
@@ -267,7 +267,7 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
     id: 'take-snapshot',
     title: 'Record current leaders, ISRs, log end offsets and disks',
     why: 'kdr measures losses against this record. A start overwrites logs, and an election overwrites ISRs.',
-    budget: { expected: seconds(10), deadline: minutes(2) },
+    budget: { expected: seconds(10) },
     resolve: async (world) => {
       const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'logs'])
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')

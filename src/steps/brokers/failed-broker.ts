@@ -23,7 +23,7 @@ import {
 import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { type Diagnosis, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import { isAutoRestarting, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
@@ -260,7 +260,7 @@ export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrok
     why:
       'kdr asks the platform and the cluster which broker is down. ' +
       'Restarting the wrong broker would take down a second one.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     survey: (world) => (criteria.broker === null ? world.survey() : surveyAfterSilence(world, criteria.broker)),
     judge: (now, world) => resolveFailedBroker(now, world.diagnose(now), criteria),
     preview: ({ broker, member }, commands) => ({

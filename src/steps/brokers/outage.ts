@@ -17,7 +17,7 @@ import {
 } from '../../model/facts.ts'
 import { type Diagnosis, nameVerdict, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { type Millis, minutes, seconds } from '../../units.ts'
+import { type Millis, seconds } from '../../units.ts'
 import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
 import {
   explainIdlessNodes,
@@ -218,7 +218,7 @@ export const identifyOutage = ({
     title: 'Check which brokers are down and which survive',
     brief: true,
     why: 'Surviving brokers may hold the last replicas in sync. They stay up.',
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     survey: surveyAfterSessionExpiry,
     judge: (now, world) => resolveBrokerOutage(now, world.diagnose(now), gone, ifNeeded),
     preview: (outage, commands) => ({

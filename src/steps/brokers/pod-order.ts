@@ -177,7 +177,7 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>, forSpeed: boolean)
     why:
       'With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every lower one is ready. ' +
       'A broken pod blocks the rest.',
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     resolve: async (world) => {
       const brokers = listBrokersToStart(outage.value())
       const now = await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 })
@@ -262,7 +262,7 @@ const buildPolicyChangeStep = (
     ...spec,
     effect: 'delete',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     guards: [noToolManagesStatefulSetGuard(), claimRetentionGuard(), missingPodsFitGuard(disks), hasQuorumGuard()],
     challenge: ({ sets }) => sets.map(({ name }) => name).join(','),
     resolve: async (world) => {

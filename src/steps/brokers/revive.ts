@@ -351,7 +351,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
     title: 'Check that every broker is back',
     why: 'This step lists brokers that need a repair before they can start. The others already serve.',
     aspects: ['members', 'brokers'],
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async (world) => {
       const now = await world.survey()
       const left = listMissingBrokers(now, outage.value(), plan.value())

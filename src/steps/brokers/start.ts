@@ -382,7 +382,7 @@ export const reconnectBroker = ({
       'A broker that was cut off has its data. Back on its network it registers again. ' +
       'A restart would only make the outage longer.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
-    budget: { expected: seconds(20), deadline: minutes(5) },
+    budget: { expected: seconds(20) },
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
     resolve: async (world) => {
       const now = await world.survey()

@@ -254,7 +254,7 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
     title: 'Wait until the old registration of the broker has expired',
     why: 'A broker that starts while its old registration exists exits with NODEEXISTS.',
     aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(18), deadline: minutes(2) },
+    budget: { expected: seconds(18), settleTimeout: minutes(2) },
     resolve: async (world) => {
       const now = await world.survey()
       if (hasNewIncarnation(now, failedBroker.value())) return { nothing: 'the broker already runs again' }

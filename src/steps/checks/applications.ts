@@ -113,7 +113,7 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
     title: 'Check that every application is back',
     brief: true,
     why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
-    budget: { expected: seconds(1), deadline: minutes(5) },
+    budget: { expected: seconds(1) },
     resolve: async (world) => {
       const now = await surveyUntilRead(world, (each) => [each.applications, each.deployment], {
         aspects: ['applications', 'deployment'],
@@ -228,7 +228,7 @@ export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problem
     why: 'An application can answer although it cannot reach Kafka.',
     effect: 'probe',
     guards: [],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     resolve: async (world) =>
       event === null
         ? { nothing: 'no test event is configured' }

@@ -15,7 +15,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { formatDuration, hours, MIB, type Millis, minutes, seconds } from '../../units.ts'
+import { formatDuration, hours, MIB, type Millis, seconds } from '../../units.ts'
 
 export interface CanaryTarget {
   readonly topic: string
@@ -402,7 +402,7 @@ export const sendCanaryRecords = ({
       'Records that come back prove that it does.',
     effect: 'probe',
     waitsFor: 'canary',
-    budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
+    budget: { expected: seconds(5), scalesWithCluster: true },
     guards: [],
     resolve: async (world) => planCanary(await world.survey(), world.clock, through(), concurrent),
     preview: ({ topic, assignments }) => ({

@@ -121,7 +121,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       'first-records',
       ...extraAspects,
     ],
-    budget: { expected: seconds(5), deadline: minutes(5), scalesWithCluster: true },
+    budget: { expected: seconds(5), scalesWithCluster: true },
     resolve: async (world) => {
       await loss.read(world)
       return { target: { brokers: through() } }
@@ -356,7 +356,7 @@ export const recordPriorProblems = ({
     id: 'note-before',
     title: 'Record what was wrong before',
     why: 'Problems that existed before the run do not make the verification fail.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const first = before() ?? (await world.survey())
       // A problem that kdr misses here fails the verification. The run has changed nothing yet, so it can look again.

@@ -38,7 +38,7 @@ import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatInstant, hours, type Instant, MIB, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { formatInstant, hours, type Instant, MIB, parseInstant, plural, seconds } from '../../units.ts'
 import { TOPICS_UNREADABLE } from '../restore/context.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import {
@@ -455,7 +455,7 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
     title: 'Say what came back, and what no backup has',
     brief: true,
     why: 'Records between the last backup and the deletion are lost. Their producers may be able to send them again.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async () => {
       const { topic, sources, unsaved } = incident.value()
       const { restored, appended, removed, saved, groups } = records.value()

@@ -34,7 +34,7 @@ import { shortfall } from '../../model/verdict.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
-import { formatInstant, hours, minutes, plural, seconds } from '../../units.ts'
+import { formatInstant, hours, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { getAccessPart } from '../restore/context.ts'
 import {
@@ -256,7 +256,7 @@ export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
     effect: 'change',
     aspects: ['rights'],
     guards: [runningClientsGuard((_, { group }) => ({ topics: [], groups: [group] }))],
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const offsets = listUnsetOffsets(await world.survey(), plan.value())
       if (offsets === null) return { unknown: 'consumer groups could not be read', hint: kdr('doctor') }
@@ -301,7 +301,7 @@ export const verifyOffsets = (plan: Decision<OffsetPlan>): Step =>
     proves: 'recovery',
     examined: (_, { partitions }) => toEvidence(partitions, 'committed offset'),
     aspects: ['rights'],
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     resolve: async () => ({ target: { partitions: plan.value().offsets.length } }),
     preview: ({ partitions }) => `compare ${plural(partitions, 'committed offset')}`,
     done: (now) => {
@@ -318,7 +318,7 @@ export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
     id: DATA_REPORT_STEP_ID,
     title: 'Say where the group continues',
     why: 'The group reads again what it had processed between that time and the reset.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async ({ selection }) => {
       const { group, source, warnings } = spellCommands(plan.value(), selection)
       const offsets = plan.value().offsets.map(({ topic, partition, before, offset }) => ({

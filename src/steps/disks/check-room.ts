@@ -15,7 +15,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatBytes, minutes, seconds } from '../../units.ts'
+import { formatBytes, seconds } from '../../units.ts'
 import {
   type DiskMeasurement,
   type LeftoverDeletion,
@@ -170,7 +170,7 @@ export const checkSpaceToStart = (inputs: ClearedDiskInputs): FreeSpaceCheck => 
     brief: true,
     why: 'A broker writes when it starts. On a full disk it exits again.',
     aspects: ['members'],
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       const claims = await readBoundClaims(world, now, owner.value().member)

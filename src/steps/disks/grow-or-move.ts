@@ -195,7 +195,7 @@ const planLargestMoves = ({ from: owner, diskUsed }: DiskStepInputs): Decision<L
     id: 'plan-largest',
     title: 'Plan which large replicas move to other brokers',
     why: 'A disk that stays nearly full fills up again. Only replicas that other brokers have in sync are moved.',
-    budget: { expected: minutes(1), deadline: minutes(5) },
+    budget: { expected: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey(PLAN_ASPECTS)
       const { broker, member } = owner.value()

@@ -269,7 +269,7 @@ export const measureBrokerDisk = (
     brief: true,
     why: 'What can make room depends on what is on the disk, and on which replicas other brokers have in sync.',
     aspects: ['members', 'signals'],
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = owner.value()

@@ -30,7 +30,7 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { disableUncleanElection, recordUncleanElectionTopics } from '../partitions/unclean-election.ts'
 import { surveyUntil } from '../polling.ts'
@@ -100,7 +100,7 @@ const findFullDisks = (options: FullDiskOptions) =>
     id: 'find-full-disks',
     title: 'Check which disks are full',
     why: 'A broker writes when it starts. On a full disk it exits again.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const { outage, isAllowed = () => true } = options
       const now = await world.survey(['members', 'signals'])
@@ -170,7 +170,7 @@ const checkAnyNodeCanStart = (
     brief: true,
     why: 'A broker writes when it starts. On a full disk it exits again.',
     aspects: ['members'],
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       const full: StillFullDisk[] = []
@@ -195,7 +195,7 @@ const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): S
     id: 'demand-room',
     title: 'Check that no broker is left with a full disk',
     why: 'This step lists the disks on which kdr could not make room. The other brokers already serve.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       // Do not refuse in a dry run. An unattended run begins only if its dry run passes, and it should begin even if it

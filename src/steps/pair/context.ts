@@ -64,7 +64,7 @@ export interface PairMove {
 /** The parts of a survey that a move reads: the topics (`contents`), the ACLs and groups (`rights`), and the pair. */
 export const PAIR_ASPECTS: readonly SurveyAspect[] = ['contents', 'rights', 'pair']
 /** The expected duration and the deadline of a step that sends only a few requests. */
-export const SHORT_BUDGET = { expected: seconds(3), deadline: minutes(3), scalesWithCluster: true } as const
+export const SHORT_BUDGET = { expected: seconds(3), scalesWithCluster: true } as const
 
 /** Returns the deadline for reading records while a step resolves. */
 export const startReadDeadline = ({ clock }: ReadWorld): AbortSignal => createSharedSignal(clock.deadline(minutes(30)))

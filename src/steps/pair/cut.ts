@@ -94,7 +94,8 @@ export const waitUntilDrained = ({ incoming: { target } }: PairMove): Step =>
     title: `Wait until ${target.cluster} has the last record of every partition`,
     why: "kdr compares the records themselves: offsets differ, and the mirror's own count is up to a minute late.",
     aspects: ['drained'],
-    budget: { expected: seconds(10), deadline: minutes(3) },
+    // No producer can write during this wait, so it is kept short.
+    budget: { expected: seconds(10), settleTimeout: minutes(3) },
     resolve: RESOLVE_WITHOUT_DATA,
     preview: () => 'wait until no producer writes, no transaction is open, and the mirror has copied everything',
     expect: (now) => projectPair(now, { growing: { source: new Set(), target: new Set() } }),

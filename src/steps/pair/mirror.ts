@@ -64,7 +64,7 @@ interface MirrorInput {
   readonly place: MirrorView['place']
 }
 
-const MIRROR_BUDGET = { expected: seconds(15), deadline: minutes(5) } as const
+const MIRROR_BUDGET = { expected: seconds(15) } as const
 /**
  * How long the mirror gets to shut down in an unplanned failover. The time is short, because it cannot shut down
  * cleanly without its source anyway.

@@ -275,7 +275,7 @@ export const verifyMove = (move: PairMove, cut: Decision<MoveCut>, plan: Decisio
     why: 'Every partition must have a leader, the fence must be gone, and the mirror must still be stopped.',
     proves: 'recovery',
     aspects: move.target.applications.length === 0 ? PAIR_ASPECTS : [...PAIR_ASPECTS, 'applications'],
-    budget: { expected: seconds(3), deadline: minutes(5) },
+    budget: { expected: seconds(3) },
     resolve: async () => ({ target: null }),
     preview: () => 'check both clusters and the mirror',
     examined: (now) => toEvidence(countMovedPartitions(now), 'partition'),

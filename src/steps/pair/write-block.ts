@@ -42,7 +42,7 @@ import type { Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { PairSideWriter, WriteWorld } from '../../ports/world.ts'
 import { asProjected, projectAccessAndGroups, projectNode, projectPart } from '../../survey/projection.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { plural, seconds } from '../../units.ts'
 import { getNodeState, getNodeStatefulSet, withNodeStopped } from '../nodes.ts'
 import { SHORT_GRACE_STOP_OPTIONS } from '../quorum/stop-cluster.ts'
 import {
@@ -301,7 +301,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     effect: 'stop',
     recheckOnResume: true,
     guards: [],
-    budget: { expected: seconds(10), deadline: minutes(2) },
+    budget: { expected: seconds(10) },
     challenge: () => cluster,
     resolve: async (world) => {
       const now = await world.survey()

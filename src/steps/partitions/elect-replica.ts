@@ -136,7 +136,7 @@ export const restoreReplicaOrder = (
       'The order was changed only to elect the replica with the most records.',
     effect: 'change',
     aspects: ['partitions'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ orders }) => orders.map(formatPartition))],
     resolve: async (world) => {
       const now = await world.survey()

@@ -211,7 +211,7 @@ export const requirePartitionLeaders = (
     title: REQUIRE_LEADER_TEXTS[id].title,
     why: REQUIRE_LEADER_TEXTS[id].why,
     aspects: LEADERLESS_ASPECTS,
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     resolve: async (world) => {
       if (judged.value().stuck.length === 0) return { nothing: 'every partition has a leader' }
       const now = await world.survey(LEADERLESS_ASPECTS)
@@ -478,7 +478,7 @@ export const checkHangingTransactions = (): Step => {
     id: 'look-for-hanging',
     title: 'Look for hanging transactions',
     why: 'If a transaction marker is lost, read_committed readers cannot read past that transaction (KAFKA-20716).',
-    budget: { expected: seconds(5), deadline: minutes(1) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const first = await surveyTransactions(world)
       brokers = valueForDisplay(first.brokers, []).map(({ id }) => id)

@@ -16,7 +16,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { plural, seconds } from '../../units.ts'
 import { formatElectionCommand } from './tool-commands.ts'
 
 /** The number of partitions in a batch. On a disk that needs 4 ms for each file, clients wait about a second for it. */
@@ -168,7 +168,7 @@ export const electPreferredLeaders = ({
     brief: true,
     optional: true,
     aspects: ['partitions'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
       const reason = (await skipReason?.(world)) ?? null

@@ -70,7 +70,7 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
     id: 'plan-moves',
     title: 'Plan where the replicas of lost brokers go',
     why: 'The plan shows each partition before and after. It respects racks and min.insync.replicas.',
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const { gone } = outage.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
@@ -328,7 +328,7 @@ const buildCancelStep = (spec: Pick<WriteStepSpec<CancelTarget>, 'id' | 'title' 
     ...spec,
     effect: 'change',
     aspects: ['partitions', 'reassigning'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     guards: [hasQuorumGuard()],
     preview: ({ partitions }, commands) => {
       const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))

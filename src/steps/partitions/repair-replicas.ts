@@ -89,7 +89,7 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
     why: 'Followers and consumers cannot read past the damage. Another replica in sync has the same records.',
     effect: 'change',
     aspects: ['partitions'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ moves }) => moves.map(formatPartition))],
     resolve: async (world) => {
       if (plan.value().moves.length === 0) return { nothing: 'no leader has a damaged copy' }
@@ -182,7 +182,7 @@ export const restartDeadCleaners = (): Step =>
     why: 'Without its cleaner a broker compacts nothing. Its disk fills, and consumer groups take long to load.',
     effect: 'change',
     aspects: ['members', 'brokers', 'partitions', 'all-signals'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
       const now = await world.survey()
@@ -433,7 +433,7 @@ export const fetchReplicasAgain = (plan: Decision<ReplicaRepairPlan>): Step => {
     effect: 'delete',
     optional: true,
     aspects: ['partitions', 'reassigning'],
-    budget: { expected: seconds(10), deadline: minutes(5) },
+    budget: { expected: seconds(10) },
     guards: [hasQuorumGuard(), noReassignmentGuard(({ refetches }) => refetches.map(formatPartition)), keptCopiesGuard],
     resolve: async (world) => {
       if (plan.value().refetches.length === 0) return { nothing: 'no replica has to be fetched again' }

@@ -49,7 +49,7 @@ export const recordUncleanElectionTopics = (): Decision<UncleanElectionTopics> =
     id: 'see-unclean',
     title: 'Check whether unclean election is on',
     why: 'If it is on, a broker that started earlier may lead although it lacks records.',
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     resolve: async (world) => {
       const now = await world.survey()
       return findMissedFact(now, 'partitions') ?? { target: { on: listUncleanElectionTopics(now) } }
@@ -147,7 +147,7 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
     why:
       'kdr switched unclean election off for the recovery. ' +
       'It does not switch it on again, because unclean elections lose records.',
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     resolve: async (world) => {
       const now = await world.survey()
       // An override counts as still set unless kdr sees that it is gone.

@@ -193,7 +193,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       id: round === 0 ? wait.id.replace('await-', 'plan-repair-') : 'plan-repair',
       title: 'Plan the repair of replicas that are stuck',
       why: 'A replica that does not catch up has a cause: a throttle, a damaged copy, or a fetcher that has given up.',
-      budget: { expected: seconds(1), deadline: minutes(1) },
+      budget: { expected: seconds(1) },
       resolve: async (world) => {
         const repairs = await findRepairs(world)
         return repairs === null ? { nothing: 'no replica is stuck' } : { target: repairs }

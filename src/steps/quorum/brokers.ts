@@ -76,7 +76,7 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
     title: 'Check that the quorum still belongs to this cluster',
     why: 'Recreated metadata has another cluster.id. Brokers that join it find none of their topics there.',
     aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const { clusterId } = failedQuorum.value()
       const now = await world.survey()
@@ -156,7 +156,7 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
     brief: true,
     why: 'Running brokers connect again by themselves. A restart now would cause another outage.',
     aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(10), deadline: minutes(5) },
+    budget: { expected: seconds(10) },
     resolve: async (world) => {
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
@@ -200,7 +200,7 @@ export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Ste
     title: 'Wait until the registrations in the snapshot have expired',
     why: 'A broker that starts while an old registration of its id exists exits with NODEEXISTS.',
     aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(20), deadline: minutes(3) },
+    budget: { expected: seconds(20), settleTimeout: minutes(3) },
     resolve: async (world) => {
       const brokers = plan.valueOrNull()?.order ?? []
       return brokers.length === 0
@@ -329,7 +329,7 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
     brief: true,
     why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     resolve: async (world) =>
       resolveDeadBrokers(await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })),
     summary: ({ dead }) =>
@@ -357,7 +357,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
     title: 'Check that every broker is back',
     why: 'This step lists brokers that need a repair before they can start. The others already serve.',
     aspects: ['members', 'brokers', 'coordination'],
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async (world) => {
       const now = await world.survey()
       const left = describeMissingBrokers(now, outage.value(), plan.value())

@@ -32,7 +32,7 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
     id: 'keep-epochs',
     title: 'Record the leader epochs that the brokers know',
     why: 'The surviving node may have had old metadata. kdr compares it with these epochs once it serves again.',
-    budget: { expected: seconds(5), deadline: minutes(1) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       // Repeat the reading if a broker was too slow to answer.
       const { logs } = await surveyUntil(world, (now) => now.logs.known, {
@@ -164,7 +164,7 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
     why:
       'A leader elected by older metadata may lack acknowledged records. ' +
       'kdr then lists the partitions and does not report a loss of 0.',
-    budget: { expected: seconds(3), deadline: minutes(3) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
       const now = await world.survey()

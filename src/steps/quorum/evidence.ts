@@ -43,7 +43,7 @@ export const captureQuorumEvidence = ({ failedQuorum }: QuorumStepInputs): Decis
     why:
       'A restart overwrites the logs that explain the failure. ' +
       'kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
-    budget: { expected: seconds(10), deadline: minutes(3) },
+    budget: { expected: seconds(10) },
     sentence: 'save logs, answers and metadata in the folder of the run',
     listNodes: () => failedQuorum.value().broken.map(({ name }) => name),
     save: async (world) => {

@@ -222,7 +222,7 @@ export const handOverLostEnsemble = ({ failedQuorum }: QuorumStepInputs): Step =
     id: 'hand-over-zookeeper',
     title: 'Hand over: the data of the quorum is gone',
     why: 'Nodes that start on empty disks now would elect each other, and the brokers would follow them.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async () => {
       const { blocked, hint } = describeZooKeeperHandOver()
       return { blocked: `${failedQuorum.value().because}: ${blocked}`, hint }

@@ -103,7 +103,7 @@ const suggestBackup = (): Step =>
     id: 'offer-backup',
     title: 'Offer a backup while brokers still serve',
     why: 'Brokers serve from memory. A backup now has every record, whatever happens to the metadata.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async (world) => {
       const command = findBackupCommand(await world.survey(['brokers']))
       return command === null ? { nothing: 'no broker serves' } : { target: { command } }

@@ -443,7 +443,7 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
     brief: true,
     why: 'A node that was cut off has its data. A restart would only make the outage longer.',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(20), deadline: minutes(3) },
+    budget: { expected: seconds(20) },
     guards: quorumStartGuards(),
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
@@ -493,7 +493,7 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step => {
     brief: true,
     why: 'A frozen or half-dead node must stop before a new one starts on the same disk.',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(15), deadline: minutes(5) },
+    budget: { expected: seconds(15) },
     guards: quorumStopGuards(),
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: (world) =>
@@ -555,7 +555,7 @@ export const waitForQuorum = ({ failedQuorum, disks }: QuorumStepInputs): Step =
     brief: true,
     why: 'A node that answers is not a quorum. One node must lead, and a majority must follow it.',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(10), deadline: minutes(5) },
+    budget: { expected: seconds(10) },
     resolve: async () => ({ target: { kind: failedQuorum.value().kind } }),
     preview: (quorum, commands) => ({
       sentence: `wait until the ${formatQuorumName(quorum)} has a leader and a majority that follows it`,

@@ -7,7 +7,7 @@ import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { CONTROLLER_ZNODE } from '../../model/formats/zookeeper-data.ts'
 import { known } from '../../model/known.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 interface StalledController {
@@ -27,7 +27,7 @@ export const replaceStalledController = ({ failedQuorum }: QuorumStepInputs): St
     why: 'Only the controller elects leaders and changes ISRs. A restart of its broker would take down more replicas.',
     effect: 'change',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
-    budget: { expected: seconds(5), deadline: minutes(2), scalesWithCluster: true },
+    budget: { expected: seconds(5), scalesWithCluster: true },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
       const now = await world.survey()

@@ -110,7 +110,7 @@ export const readZkSnapshot = (
     why:
       'Topics, users and settings that the snapshot lacks are lost. ' +
       'A snapshot of another cluster would do more harm than no snapshot.',
-    budget: { expected: seconds(5), deadline: minutes(5) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { clusterId, foreign } = failedQuorum.value()

@@ -24,7 +24,7 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import { buildStopStep, getNodeStatefulSet, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
@@ -112,7 +112,7 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
     title: id === 'stop-broker' ? 'Stop the broker' : 'Stop the empty ZooKeeper node',
     why: 'While kdr replaces the metadata, no broker may register, and no ZooKeeper node may elect a leader.',
     aspects: ['members', 'coordination'],
-    budget: { expected: seconds(20), deadline: minutes(5) },
+    budget: { expected: seconds(20) },
     guards: [noToolManagesNodeGuard(), quorumLostGuard()],
     stop: SHORT_GRACE_STOP_OPTIONS,
     resolve: async (world) => {
@@ -166,7 +166,7 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
     title: 'Check which brokers have to be stopped',
     why: 'A running broker would treat the restored metadata as its current state.',
     aspects: ['members', 'brokers'],
-    budget: { expected: seconds(3), deadline: minutes(1) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       const { brokers, members } = now

@@ -337,7 +337,7 @@ const stopForeignNode = (name: string): Step =>
     title: 'Stop the ZooKeeper node that has no data of this cluster',
     why: 'It serves a tree without the topics and users of this cluster. kdr replaces its data with the copy.',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(10), deadline: minutes(5) },
+    budget: { expected: seconds(10) },
     guards: [noToolManagesNodeGuard(), foreignEnsembleGuard],
     stop: SHORT_GRACE_STOP_OPTIONS,
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveRunningNode(now, name)),

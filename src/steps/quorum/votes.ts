@@ -24,7 +24,7 @@ import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { retry } from '../../ports/retry.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 
 interface VoteTransfer {
@@ -87,7 +87,7 @@ const findOrphanedVotes = ({ failedQuorum }: QuorumStepInputs): Decision<{ reado
     why:
       'In a dynamic quorum a vote belongs to a disk. ' +
       'A controller that came back on a new disk follows without a vote.',
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async (world) => {
       if (failedQuorum.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
@@ -156,7 +156,7 @@ export const replaceKraftVoter = (vote: VoteTransfer): Step =>
       'A controller on a new disk only follows until the old vote is removed and it has its own.',
     effect: 'change',
     aspects: QUORUM_ASPECTS,
-    budget: { expected: seconds(5), deadline: minutes(3) },
+    budget: { expected: seconds(5) },
     guards: [noToolManagesNodeGuard(), otherVotersActiveGuard],
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveVote(now, vote)),
     preview: ({ member, id, gone, fresh }, commands) => ({

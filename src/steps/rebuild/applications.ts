@@ -94,7 +94,7 @@ export const discoverApplications = (order: readonly string[]): ApplicationsDeci
       applications.length > 0 && missing.length === 0 && applications.every(({ count }) => count !== null),
     why: 'kdr counts their instances before it stops them, and later starts the same number again.',
     aspects: ['applications'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const { applications } = await world.survey()
       if (!applications.known)

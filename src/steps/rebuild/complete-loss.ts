@@ -416,7 +416,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime, checkSti
     why: 'No copy of these records is left. Applications that need them must send them again.',
     effect: 'lose-data',
     guards: [],
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     losses: (target) => ({
       headline: summarizeWindowLoss(target, coverage.value().emptied),
       partitions: listLostPartitions(target),

@@ -283,7 +283,7 @@ export const recordNewBrokers = (): Decision<{ readonly brokers: readonly number
     id: 'note-brokers',
     title: 'Record the brokers of the new cluster',
     why: 'A test record must pass through each of them, now and at the end.',
-    budget: { expected: seconds(3), deadline: minutes(2) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const { brokers } = await world.survey()
       if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }

@@ -24,7 +24,7 @@ export const checkKeptVolumes = (): Step =>
     brief: true,
     why: 'A node that starts on an empty volume can become a leader, and the other replicas then delete their records.',
     aspects: ['deployment'],
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const { deployment } = await world.survey()
       if (!deployment.known)

@@ -3,7 +3,7 @@
 import { decide, type Step } from '../../engine/step.ts'
 import { describeRestartedApplications } from '../../judgement/guards/still-stopped.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 
 /**
  * Builds the step that reports applications which started too early. It does not stop the run, because the restored
@@ -14,7 +14,7 @@ export const checkStillStopped = (): Step =>
     id: 'check-still-stopped',
     title: 'Check that the applications have stayed stopped',
     why: 'An application that started during the restore has seen only a part of the records.',
-    budget: { expected: seconds(1), deadline: minutes(2) },
+    budget: { expected: seconds(1) },
     resolve: (world) =>
       world
         .survey(['applications'])

@@ -267,7 +267,7 @@ export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDec
     title: 'Check the Schema Registry',
     brief: true,
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
-    budget: { expected: seconds(5), deadline: minutes(3) },
+    budget: { expected: seconds(5) },
     migrate: (journalled) => ({ stale: [], incomplete: [], ...journalled }),
     shortfalls: (_, { incomplete }) =>
       incomplete.map((what) => shortfall('backup-gap', `the export is incomplete: ${what}`)),
@@ -293,7 +293,7 @@ export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<S
   buildEvidenceStep({
     id: 'capture-registry',
     why: 'A restart overwrites the logs and the schemas that each instance has in memory. kdr saves both first.',
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     sentence: 'save logs and schemas in the folder of the run',
     listNodes: () => value().members,
   })
@@ -382,7 +382,7 @@ export const checkSchemaLoss = (incident: RegistryDecision, hasBackup: boolean):
     title: 'Check whether schemas are lost',
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
     aspects: ['members', 'registry', 'schemas'],
-    budget: { expected: seconds(3), deadline: minutes(3) },
+    budget: { expected: seconds(3) },
     migrate: (journalled) => ({ topic: null, ...journalled }),
     resolve: (world) => resolveSchemaLoss(world, incident, hasBackup),
     summary: ({ because }) => because,

@@ -61,7 +61,7 @@ const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
     ...spec,
     effect: 'change',
     aspects: ['members', 'registry', 'schemas'],
-    budget: { expected: seconds(2), deadline: minutes(1) },
+    budget: { expected: seconds(2) },
     preview: ({ url, mode }) => ({
       sentence: `set the mode of the registry to ${mode}`,
       changes: [change],

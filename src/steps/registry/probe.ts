@@ -14,7 +14,7 @@ import { retry } from '../../ports/retry.ts'
 import type { SchemaText } from '../../ports/services.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { readSchemaVersions } from '../../survey/read-schemas.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import { reloadSchemaManifest, type SchemaManifestFile } from './assess.ts'
 import { checkRecordSchemas, describeRecordCoverage, listRecordShortfalls } from './check-records.ts'
 
@@ -100,7 +100,7 @@ export const probeSchemaRegistry = (
       'An answer only proves that a process runs. ' +
       'The registry must also decode a record, refuse a bad schema and accept a write.',
     effect: 'probe',
-    budget: { expected: seconds(10), deadline: minutes(3) },
+    budget: { expected: seconds(10) },
     guards: [],
     resolve: async (world) => {
       const nothing = skipReason()

@@ -41,7 +41,7 @@ import type { RegistryInstance, RegistryView } from '../../model/schema-registry
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import { PROJECTED_SOURCE, projectNode, projectRegistry } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
@@ -61,7 +61,7 @@ export const checkRegistryDependencies = (): Step =>
       'A registry cannot restart without its topic and its group. ' +
       'If the topic is missing, it silently creates an empty one.',
     aspects: ['partitions', 'registry', 'schemas'],
-    budget: { expected: seconds(3), deadline: minutes(3) },
+    budget: { expected: seconds(3) },
     resolve: async (world) => {
       const now = await world.survey()
       const topic = getRegistryView(now)?.topic ?? '_schemas'
@@ -103,7 +103,7 @@ export const checkAdvertisedUrls = (): Step =>
     why: 'Instances that advertise the same URL elect no leader, however often they restart.',
     aspects: ['registry', 'schemas'],
     // After a change to an instance, the group rebalances for some seconds.
-    budget: { expected: seconds(5), deadline: minutes(2) },
+    budget: { expected: seconds(5) },
     resolve: async (world) => {
       const now = await poll(world.clock, () => world.survey(), {
         until: (survey) => !hidesUrls(getRegistryView(survey)),
@@ -261,7 +261,7 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
     title: `Restart ${name}`,
     brief: true,
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
-    budget: { expected: seconds(20), deadline: minutes(4) },
+    budget: { expected: seconds(20) },
     guards: [
       noToolManagesNodeGuard(),
       disruptionBudgetGuard(),
@@ -357,7 +357,7 @@ export const waitForRegistry = (id: string): Step =>
     why: 'Without a leader the registry answers reads, but every write fails.',
     waitsFor: 'registry',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
-    budget: { expected: seconds(15), deadline: minutes(3) },
+    budget: { expected: seconds(15) },
     resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),
     preview: ({ count }) => `wait until all ${count} instances answer and one of them leads`,
     expect: withAllInstancesServing,

@@ -6,7 +6,7 @@
 import { joinTruncated, unique } from '../../collections.ts'
 import { perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { minutes, seconds } from '../../units.ts'
+import { seconds } from '../../units.ts'
 import { findTargetExtent, getPlannedEndOffset } from './context.ts'
 import { REQUIRE_TOPICS_OPEN_ID } from './opening.ts'
 import { waitForOffsets } from './readable-offsets.ts'
@@ -25,7 +25,7 @@ export const confirmConnectStopped = ({ order, result, next, connectStopped }: P
     effect: 'change',
     receipt: connectStopped,
     guards: [],
-    budget: { expected: seconds(2), deadline: minutes(5) },
+    budget: { expected: seconds(2) },
     needsConfirmation: () => result.options.connectStopped !== true,
     confirmationRequestedBy: REQUIRE_TOPICS_OPEN_ID,
     resolve: async () => {

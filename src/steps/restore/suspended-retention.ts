@@ -176,7 +176,7 @@ export const verifyRetention = (suspended: Decision<SuspendedTopics>): Step =>
     why: 'A policy of the cluster or another tool may undo a setting.',
     proves: 'recovery',
     aspects: ['contents'],
-    budget: { expected: seconds(1), deadline: minutes(1) },
+    budget: { expected: seconds(1) },
     resolve: async () => ({ target: suspended.value() }),
     preview: (target) => `read the settings of ${formatNames(target)}`,
     examined: (_, { topics }) => toEvidence(topics.length, 'topic'),

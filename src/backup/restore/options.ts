@@ -119,6 +119,18 @@ export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 't
   groups: true,
 }
 
+export interface ChosenBackup {
+  readonly name: string
+  /** The archives, full backup first, with the digest of each manifest. */
+  readonly archives: readonly { readonly name: string; readonly sha256: string }[]
+  readonly status: BackupStatus
+  /** The reasons why the backup is incomplete. */
+  readonly incomplete: readonly string[]
+  /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
+  readonly lossy: string | null
+  readonly date: string
+}
+
 /** One archive of a chain. */
 export type RestoreArchive = BackupArchive
 

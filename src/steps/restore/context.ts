@@ -4,10 +4,10 @@
 // "Stored" means in the backup, and "target" means in the cluster that is restored. The "plan" lists the topics and
 // partitions to restore, and the "load" writes their records. A partition's `base` is the offset that its first
 // restored record gets. To reach it, kdr writes filler records and deletes them again.
-import type { BackupStatus } from '../../backup/format/manifest.ts'
 import {
   type ArchiveSource,
   adviseOnForeignRecords,
+  type ChosenBackup,
   type RestoreChain,
   type RestoreOptions,
 } from '../../backup/restore/options.ts'
@@ -41,17 +41,7 @@ import { hours, MIB, minutes, plural } from '../../units.ts'
 import { surveyUntilRead } from '../polling.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
-export interface ChosenBackup {
-  readonly name: string
-  /** The archives, full backup first, with the digest of each manifest. */
-  readonly archives: readonly { readonly name: string; readonly sha256: string }[]
-  readonly status: BackupStatus
-  /** The reasons why the backup is incomplete. */
-  readonly incomplete: readonly string[]
-  /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
-  readonly lossy: string | null
-  readonly date: string
-}
+export type { ChosenBackup }
 
 type ProgressWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
 

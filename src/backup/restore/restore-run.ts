@@ -1,0 +1,315 @@
+// Reads from its journal what a restore has done: which backup and records it chose, which topics it created, and how
+// far each of them has come. This covers every run that loads records. All functions are pure.
+//
+// A change whose intent has no result counts as made, because it may have happened. So a caller must compare a topic
+// with the cluster (`matchRunTopic`) before it relies on it.
+
+import { isPlainObject, unique } from '../../collections.ts'
+import type { JournalLine } from '../../engine/journal.ts'
+import { decodeJournalValue } from '../../engine/journal-values.ts'
+import { listOpenings } from '../../engine/run-state.ts'
+import type { OpenedNames } from '../../model/verdict.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_STEP_ID, type RestoreOptions } from './options.ts'
+import type { RestorePlan } from './plan.ts'
+import { LOAD_STEP_ID, NOTE_TOPIC_IDS_STEP_ID, PRESERVE_OFFSETS_STEP_ID, type StageIdPrefix } from './step-ids.ts'
+
+/** The scenarios whose runs load records. */
+export const RESTORE_KINDS = ['complete-loss', 'restore-backup', 'topic'] as const
+
+/**
+ * The states of a topic, in the order in which it passes them:
+ * - `planned`: the run has not changed it.
+ * - `deleted`: the run has deleted the topic that had this name.
+ * - `prepared`: the run has created it, or has given it the settings for the load.
+ * - `written`: a client has used it too early, so the run must replace it. It is then `prepared` again.
+ * - `open`: the run has begun to lift its fence, or has told the operator that clients may use it.
+ */
+const STATES = ['planned', 'deleted', 'prepared', 'loading', 'loaded', 'written', 'verified', 'open'] as const
+
+export interface RunTopic {
+  /** Its name in the cluster. */
+  readonly name: string
+  /** It is null until the run has noted it, in journals of kdr 0.5.0 and older, and on a Kafka without topic ids. */
+  readonly id: string | null
+  /** The id of the topic of this name that the run replaces, or null. */
+  readonly formerId: string | null
+  /** `empty` is a topic that the run found without records, such as one that a client or an operator had created. */
+  readonly origin: 'created' | 'empty' | 'existing'
+  readonly state: (typeof STATES)[number]
+  /** Whether the run may have written records or filler to it. */
+  readonly mayHaveRecords: boolean
+  /** Whether the run only creates it, with its final settings, because its records are left out. */
+  readonly isWithoutRecords: boolean
+  /** When the run last worked on it, or 0. */
+  readonly changedAt: Instant
+}
+
+export interface RestoreRun {
+  readonly run: string
+  readonly kind: (typeof RESTORE_KINDS)[number]
+  readonly identity: string
+  readonly options: RestoreOptions
+  /** These two are null until the run has decided them. */
+  readonly chosen: ChosenBackup | null
+  readonly plan: RestorePlan | null
+  readonly topics: ReadonlyMap<string, RunTopic>
+  /** The topics on which another restore has worked since, each with the id of that run. `topics` lacks them. */
+  readonly takenOver: ReadonlyMap<string, string>
+  readonly opened: OpenedNames
+  /** Whether the run has verified all its topics. It may still have other work, such as starting applications. */
+  readonly isRestored: boolean
+  /** When the run last worked on a topic, or else when it began. */
+  readonly changedAt: Instant
+}
+
+const getField = (value: unknown, ...path: readonly string[]): unknown =>
+  path.reduce((parent, name) => (isPlainObject(parent) ? parent[name] : undefined), value)
+
+const toArray = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : [])
+const toText = (value: unknown): string | null => (typeof value === 'string' ? value : null)
+
+/** Returns the names in a list of names, or of objects that have a name. */
+const toNames = (list: unknown): readonly string[] =>
+  toArray(list).flatMap((item) => toText(item) ?? toText(getField(item, 'name')) ?? [])
+
+const readOptions = (kind: RestoreRun['kind'], journalled: unknown): RestoreOptions | null => {
+  const path = { 'complete-loss': ['rebuild', 'backup'], 'restore-backup': [], topic: ['data'] }[kind]
+  const found = getField(journalled, ...path)
+  // A rebuild on volumes that have survived restores nothing.
+  if (!isPlainObject(found) || getField(journalled, 'rebuild', 'fromBackup') === 'kept') return null
+  const options = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [], ...found }
+  return kind === 'topic'
+    ? { ...options, name: toText(found['backup']) ?? 'latest', topics: [options.name], isTopicRecovery: true }
+    : options
+}
+
+/** Returns the latest result of one of these steps, provided that it has all these lists. */
+const findDecision = <T>(lines: readonly JournalLine[], steps: readonly string[], lists: readonly string[]) => {
+  const line = lines.findLast((each) => each.type === 'step.settled' && steps.includes(each.step))
+  const target = getField(line, 'target')
+  const isList = (value: unknown) => Array.isArray(value) && value.every(isPlainObject)
+  return lists.every((name) => isList(getField(target, name))) ? (decodeJournalValue(target) as T) : null
+}
+
+const UNTOUCHED = {
+  id: null,
+  formerId: null,
+  origin: 'existing',
+  state: 'planned',
+  mayHaveRecords: false,
+  isWithoutRecords: false,
+  changedAt: 0,
+} as const
+
+/** What a line of the journal means for the topics. `names` are the topics that its target lists. */
+type LineHandler = (names: readonly string[], target: unknown, key: string) => void
+
+const replayTopics = (lines: readonly JournalLine[], plan: RestorePlan): ReadonlyMap<string, RunTopic> => {
+  const topics = new Map<string, RunTopic>(
+    plan.topics.map(({ target, replaces }) => [target, { ...UNTOUCHED, name: target, formerId: replaces ?? null }]),
+  )
+  const loadable = new Set(plan.partitions.map(({ target }) => target))
+  const setAside = new Set(plan.topics.flatMap(({ target, was }) => (was === 'written' ? [target] : [])))
+  const verifiedFirstStages = new Set<string>()
+  let firstStages: readonly (readonly string[])[] = []
+  let recreated: readonly string[] = []
+  /** The topics of the latest replacement as they were before it, in case it leaves some of them alone. */
+  let beforeReplacement = new Map<string, RunTopic>()
+  let at = 0
+
+  const update = (names: readonly string[], change: (topic: RunTopic) => Partial<RunTopic>): void => {
+    for (const topic of names.flatMap((name) => topics.get(name) ?? []))
+      topics.set(topic.name, { ...topic, ...change(topic) })
+  }
+  /** Moves topics forward. A resume repeats steps, which moves no topic back. */
+  const advance = (names: readonly string[], state: RunTopic['state'], more: Partial<RunTopic> = {}): void =>
+    update(names, (topic) =>
+      STATES.indexOf(topic.state) > STATES.indexOf(state) ? {} : { state, changedAt: at, ...more },
+    )
+  const create = (names: readonly string[]): void =>
+    update(names, () => ({ id: null, origin: 'created', state: 'prepared', mayHaveRecords: false, changedAt: at }))
+  const noteIds = (list: unknown, nameField: string, idField: string, into: 'id' | 'formerId' = 'id'): void => {
+    for (const item of toArray(list))
+      update(toNames([getField(item, nameField)]), (topic) => ({
+        [into]: toText(getField(item, idField)) ?? topic[into],
+      }))
+  }
+
+  const listStageTopics = (prefix: StageIdPrefix | ''): readonly string[] => {
+    if (prefix === 'written-') return recreated
+    const first = new Set(firstStages.flat())
+    const names =
+      prefix === 'first-'
+        ? (firstStages[verifiedFirstStages.size] ?? [])
+        : [...loadable].filter((one) => !first.has(one))
+    return names.filter((name) => !setAside.has(name))
+  }
+
+  const handlers: Record<string, LineHandler> = {
+    'step.settled find-clients': (_, target) =>
+      update(toNames(getField(target, 'empty')), ({ name, origin, formerId }) =>
+        origin === 'existing' && formerId === null && !setAside.has(name) ? { origin: 'empty' } : {},
+      ),
+    'step.settled order-topics': (_, target) => {
+      firstStages = toArray(getField(target, 'first')).map(toNames)
+      for (const name of toNames(getField(target, 'saved'))) setAside.add(name)
+    },
+    'step.intent delete-topics': (names) => advance(names, 'deleted'),
+    'step.intent create-topics': create,
+    'step.intent create-empty-topics': (names) => {
+      for (const name of names) topics.set(name, { ...UNTOUCHED, name, isWithoutRecords: true })
+      create(names)
+    },
+    'step.intent replace-topic': (_, target) => {
+      noteIds([target], 'topic', 'id', 'formerId')
+      create(toNames([getField(target, 'topic')]))
+    },
+    [`step.settled ${NOTE_TOPIC_IDS_STEP_ID}`]: (_, target) => noteIds(getField(target, 'ids'), 'topic', 'id'),
+    'step.settled written-combine-records': (_, target) => {
+      noteIds(getField(target, 'topics'), 'topic', 'id')
+      beforeReplacement = new Map()
+    },
+    // Until the result is journalled, the name may belong to the old topic or to the new one.
+    'step.intent written-replace-topics': (names) =>
+      update(names, (topic) => {
+        if (!beforeReplacement.has(topic.name)) beforeReplacement.set(topic.name, topic)
+        return { id: null, formerId: null, state: 'written', changedAt: at }
+      }),
+    'step.settled written-check-replaced': (names, target) => {
+      for (const [name, topic] of beforeReplacement) topics.set(name, topic)
+      recreated = names
+      update(names, ({ id }) => ({ formerId: id }))
+      create(names)
+      noteIds(getField(target, 'ids'), 'topic', 'id')
+    },
+    // After its last verification, a restore hands over all topics, even if no step announces them.
+    'step.settled verify-restore': () => advance([...loadable], 'verified'),
+    [`step.settled ${RESTORE_REPORT_STEP_ID}`]: (_, target) => {
+      noteIds(getField(target, 'partitions'), 'topic', 'topicId')
+      advance([...loadable], 'open')
+    },
+  }
+
+  for (const prefix of ['', 'first-', 'written-', 'last-'] as const) {
+    const load = (state: RunTopic['state']) => () => advance(listStageTopics(prefix), state, { mayHaveRecords: true })
+    handlers[`step.intent ${prefix}enter-load-mode`] = (names) => advance(names, 'prepared')
+    handlers[`step.intent ${prefix}${PRESERVE_OFFSETS_STEP_ID}`] = load('loading')
+    handlers[`step.intent ${prefix}${LOAD_STEP_ID}`] = load('loading')
+    handlers[`step.settled ${prefix}${LOAD_STEP_ID}`] = load('loaded')
+    handlers[`step.nothing ${prefix}${LOAD_STEP_ID}`] = load('loaded')
+    handlers[`step.settled ${prefix}find-written-topics`] = (names) => {
+      for (const name of names) setAside.add(name)
+      advance(names, 'written')
+    }
+    handlers[`step.settled ${prefix}verify-topics`] = (names, _, key) => {
+      if (prefix === 'first-') verifiedFirstStages.add(key)
+      advance(names, 'verified')
+    }
+    handlers[`step.intent ${prefix}lift-fence`] = (names) =>
+      advance(
+        names.filter((name) => topics.get(name)?.state === 'verified'),
+        'open',
+      )
+  }
+
+  for (const line of lines) {
+    if (!('step' in line)) continue
+    at = parseInstant(line.at)
+    const target = getField(line, 'target')
+    handlers[`${line.type} ${line.step}`]?.(toNames(getField(target, 'topics')), target, line.key)
+    if (line.type === 'step.settled') advance(toNames(line.opened?.topics), 'open')
+  }
+  return topics
+}
+
+/** Reads one journal. Returns null if its run is no restore. */
+export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null => {
+  const [started] = lines
+  if (started?.type !== 'run.started') return null
+  const kind = RESTORE_KINDS.find((each) => each === started.scenario)
+  const options = kind === undefined ? null : readOptions(kind, started.options)
+  if (kind === undefined || options === null) return null
+
+  const plan = findDecision<RestorePlan>(lines, ['check-target', 'plan-topic'], ['topics', 'partitions'])
+  const topics = plan === null ? new Map<string, RunTopic>() : replayTopics(lines, plan)
+  const all = [...topics.values()]
+  return {
+    run: started.run,
+    kind,
+    identity: started.identity,
+    options,
+    chosen: findDecision<ChosenBackup>(lines, ['choose-backup'], ['archives']),
+    plan,
+    topics,
+    takenOver: new Map(),
+    opened: {
+      topics: all.flatMap(({ name, state }) => (state === 'open' ? [name] : [])),
+      groups: unique(listOpenings(lines).flatMap(({ groups }) => groups)),
+    },
+    isRestored: lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore'),
+    changedAt: all.reduce((latest, { changedAt }) => Math.max(latest, changedAt), parseInstant(started.at)),
+  }
+}
+
+/** Adds to a topic what the run that worked on it before knows, if both mean the same incarnation. */
+const continueTopic = (earlier: RunTopic, later: RunTopic): RunTopic => {
+  const isSame =
+    earlier.id !== null && later.id !== null
+      ? earlier.id === later.id
+      : later.origin === 'existing' && later.state !== 'deleted'
+  if (!isSame) return later
+  const hasOpenRecords = earlier.state === 'open' && earlier.mayHaveRecords
+  return {
+    ...later,
+    id: later.id ?? earlier.id,
+    origin: later.origin === 'created' || hasOpenRecords ? later.origin : earlier.origin,
+    state: hasOpenRecords ? 'open' : later.state,
+    mayHaveRecords: earlier.mayHaveRecords || later.mayHaveRecords,
+  }
+}
+
+/**
+ * Reads the restores of one cluster, oldest first. A topic belongs to the run that has worked on it last. If that run
+ * has continued an earlier one, it also answers for what the earlier one did to the topic.
+ */
+export const readRestoreRuns = (journals: readonly (readonly JournalLine[])[]): readonly RestoreRun[] => {
+  const runs = journals.flatMap((lines) => readRestoreRun(lines) ?? []).sort((a, b) => a.changedAt - b.changedAt)
+  const changes = runs
+    .flatMap(({ run, topics }) => [...topics.values()].map((topic) => ({ run, topic })))
+    .filter(({ topic }) => topic.state !== 'planned')
+    .sort((a, b) => a.topic.changedAt - b.topic.changedAt)
+  const owners = new Map<string, (typeof changes)[number]>()
+  for (const { run, topic } of changes) {
+    const earlier = owners.get(topic.name)?.topic
+    owners.set(topic.name, { run, topic: earlier === undefined ? topic : continueTopic(earlier, topic) })
+  }
+
+  return runs.map((restore) => {
+    const [topics, takenOver] = [new Map<string, RunTopic>(), new Map<string, string>()]
+    for (const [name, topic] of restore.topics) {
+      const owner = owners.get(name)
+      if (owner?.run === restore.run) topics.set(name, owner.topic)
+      else if (owner !== undefined && (topic.state !== 'planned' || owner.topic.changedAt > restore.changedAt))
+        takenOver.set(name, owner.run)
+      else topics.set(name, topic)
+    }
+    return { ...restore, topics, takenOver }
+  })
+}
+
+/**
+ * Tells whether the cluster's topic of this name is the one that the run has worked on. `live` is undefined if the
+ * cluster has none. Without both ids, only the load marker shows it, and a topic loses that after its load.
+ */
+export const matchRunTopic = (
+  { id, formerId, origin, state, isWithoutRecords }: RunTopic,
+  live: { readonly id: string | null; readonly hasLoadMarker: boolean } | undefined,
+): 'same' | 'other' | 'unknown' => {
+  if (live === undefined || state === 'deleted') return 'other'
+  if (id !== null && live.id !== null) return id === live.id ? 'same' : 'other'
+  if (origin === 'created' && live.id !== null && live.id === formerId) return 'other'
+  if (state === 'planned' || isWithoutRecords) return 'unknown'
+  if (live.hasLoadMarker) return 'same'
+  return state === 'prepared' || state === 'loading' ? 'other' : 'unknown'
+}

@@ -1,6 +1,6 @@
 // Prepares a scenario for a run: finds it by name, and builds its options from the command line and the cluster's
 // configuration.
-import { omitUndefined } from '../../collections.ts'
+import { omitUndefined, pick } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import {
@@ -55,10 +55,22 @@ const listScenarioFlags = ({ flags, rebuilds }: Scenario): readonly string[] => 
   ...(rebuilds ? RESTORE_FLAG_NAMES : []),
 ]
 
+/** The scenario flags that `kdr recover` takes without a scenario too. They only say how brokers start. */
+const START_FLAGS = ['maxStarts', 'parallelPods'] as const
+
+/** Returns the given start flags that this scenario takes, as options and as words of a command. */
+export const pickStartFlags = ({ flags }: Scenario, given: ScenarioFlagValues) => {
+  const names = START_FLAGS.filter((name) => name in flags && given[name] !== undefined)
+  return {
+    options: pick(given, names) as { readonly maxStarts?: number; readonly parallelPods?: true },
+    words: names.flatMap((name) => [toFlagName(name), ...(given[name] === true ? [] : [`${given[name]}`])]),
+  }
+}
+
 /** Throws a usage error if a flag belongs to another scenario, because it would have no effect. */
 export const validateScenarioFlags = (scenario: Scenario | null, given: ScenarioFlagValues): void => {
   const { id, rebuilds } = scenario ?? {}
-  const own = scenario === null ? [] : listScenarioFlags(scenario)
+  const own = scenario === null ? START_FLAGS.map(toFlagName) : listScenarioFlags(scenario)
   const hint =
     scenario === null ? 'name the scenario, or leave out the flag' : `flags of ${id}: ${own.join(', ') || 'none'}`
   // Commander reports `--no-fence` as `fence: false`.

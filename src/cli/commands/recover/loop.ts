@@ -30,7 +30,7 @@ import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { formatRunNext, type RunEventOfType } from '../../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
-import { validateScenarioFlags } from '../../run/scenario.ts'
+import { pickStartFlags, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
 import { withWorld } from '../../wiring/world.ts'
@@ -92,9 +92,16 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
   const { invocation, recover, documents } = session
   const { terminal } = invocation
   // The loop writes one JUnit report for all runs, so the single run must not write its own.
-  const { junit: _, ...options } = invocation.options
+  const { junit: _, maxStarts: _size, parallelPods: _policy, ...options } = invocation.options
+  const starts = pickStartFlags(resolveScenario(scenario), invocation.options)
   const { run, mirror, survey } = state.view
-  const recoverWords = ['recover', scenario, ...(broker === null ? [] : ['--broker', String(broker)]), '--if-needed']
+  const recoverWords = [
+    'recover',
+    scenario,
+    ...(broker === null ? [] : ['--broker', String(broker)]),
+    '--if-needed',
+    ...starts.words,
+  ]
   const command =
     resume === null ? formatKdrCommand(nameNextCommand(recoverWords, survey)) : kdr('runs', 'resume', resume)
   // If the cluster has a standby, the last of its choices is the failover.
@@ -107,6 +114,9 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
       run,
       failover && advise`Instead, you can fail over (${failover.loss}): ${formatKdrCommand(failover.command)}`,
       advise`${options.dryRun ? 'Would run' : 'Running'}: ${command}`,
+      resume !== null &&
+        starts.words.length > 0 &&
+        `A resumed run keeps the options that it began with: ${starts.words.join(' ')} applies only to new runs.`,
     ]),
     '',
   )
@@ -124,7 +134,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
 
   const runInvocation = {
     ...invocation,
-    options: { ...options, ...(broker !== null && { broker }), ifNeeded: true as const },
+    options: { ...options, ...starts.options, ...(broker !== null && { broker }), ifNeeded: true as const },
     // Collect the recovery's JSON instead of printing it. The new terminal inherits from the real one, so that its size
     // stays current.
     terminal:

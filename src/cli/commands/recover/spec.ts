@@ -120,6 +120,7 @@ export const spec = defineCommand({
   examples: [
     'kdr recover',
     'kdr recover --namespace kafka --dry-run',
+    'kdr recover --max-starts 5 --parallel-pods',
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover multi-broker --cluster prod --dry-run --assume-failure',
     'kdr recover complete-loss --namespace kafka --store s3://backups/kafka',

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest'
 import {
   buildResumedOptions,
   buildScenarioOptions,
+  pickStartFlags,
   resolveScenario,
   validateScenarioFlags,
 } from '../../../../src/cli/run/scenario.ts'
@@ -96,4 +97,16 @@ it('rejects --no-fence for a scenario other than complete-loss, but accepts its 
     validateScenarioFlags(resolveScenario('single-broker'), { fence } as object)
   expect(validate(false)).toThrow('--no-fence applies to complete-loss only')
   expect(validate(true)).not.toThrow()
+})
+
+it.each([
+  ['multi-broker', { maxStarts: 2, parallelPods: true }, '--max-starts 2 --parallel-pods'],
+  ['quorum', { maxStarts: 2 }, '--max-starts 2'],
+  ['single-broker', {}, ''],
+])('plain kdr recover hands %s only the start flags that it takes', (id, options, command) => {
+  const given = { maxStarts: 2, parallelPods: true }
+  validateScenarioFlags(null, given)
+  const picked = pickStartFlags(resolveScenario(id), given)
+  expect(picked.options).toStrictEqual(options)
+  expect(picked.words.join(' ')).toBe(command)
 })

@@ -33,6 +33,11 @@ const RUNS: readonly CommandRow[] = [
     () => import('./commands/runs/resume.ts'),
   ],
   [
+    'abandon [run]',
+    'give up a run, and undo its temporary changes (default: the latest unfinished run)',
+    () => import('./commands/runs/abandon/abandon.ts'),
+  ],
+  [
     'sync',
     'send runs that the backup store has missed, and fetch those of colleagues',
     () => import('./commands/runs/sync.ts'),
@@ -166,7 +171,7 @@ const COMMANDS: readonly CommandRow[] = [
     'break a disposable cluster, recover it as in an incident, score the result',
     () => import('./commands/drill/drill.ts'),
   ],
-  ['runs', 'list, show, resume, hand over and report runs', null, RUNS],
+  ['runs', 'list, show, resume, abandon, hand over and report runs', null, RUNS],
   [
     'objectives',
     'show the time and loss that each scenario may take, and what runs and drills have achieved',

@@ -13,10 +13,10 @@ import { SCENARIO_IDS_TEXT } from './tree.ts'
 const APPROVAL_HINT =
   'name the effects that you allow, as in --non-interactive --allow restart,change; --dry-run lists them'
 const DIAGNOSE_HINT = advise`${kdrNext('diagnose')} says what is broken, and changes nothing`
-const UNDO_HINT = advise`${kdrNext('runs', 'show')} lists what the last run has changed; kdr has no command that undoes a run`
+const UNDO_HINT = advise`${kdrNext('runs', 'show')} lists what the last run has changed. kdr undoes no repair; ${kdr('runs', 'abandon')} undoes the temporary changes of an unfinished run`
 const PLAN_HINT = advise`${kdrNext('recover', '--dry-run')} shows the plan, and changes nothing`
 
-const CANCEL_HINT = advise`Ctrl-C stops a run safely, and no command cancels it. ${kdrNext('runs', 'show')} lists what it has changed, and ${kdr('runs', 'resume')} finishes it`
+const CANCEL_HINT = advise`Ctrl-C stops a run safely. ${kdrNext('runs', 'abandon')} then gives it up, and asks before it undoes the run's temporary changes`
 const LIST_HINT = advise`${kdr('clusters')} lists the clusters, ${kdr('backup', 'list')} the backups, and ${kdr('runs', 'list')} the runs`
 const VALIDATE_HINT = advise`${kdr('config', 'check')} checks the configuration, ${kdr('verify')} the cluster, and ${kdr('backup', 'verify', 'latest')} a backup`
 
@@ -26,7 +26,9 @@ const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
   ...['rollback', 'undo', 'revert'].map((word) => [word, UNDO_HINT] as const),
   ...['plan', 'dry-run'].map((word) => [word, PLAN_HINT] as const),
   ...['resume', 'continue', 'runs continue'].map((words) => [words, kdr('runs', 'resume')] as const),
-  ...['cancel', 'abort', 'runs cancel', 'runs abort'].map((words) => [words, CANCEL_HINT] as const),
+  ...['cancel', 'abort', 'runs cancel', 'runs abort', 'runs stop', 'abandon'].map(
+    (words) => [words, CANCEL_HINT] as const,
+  ),
   ...['history', 'runs history', 'runs ls'].map((words) => [words, kdr('runs', 'list')] as const),
   ...['backup ls', 'backup history'].map((words) => [words, kdr('backup', 'list')] as const),
   ...['lab ls', 'lab list'].map((words) => [words, kdr('lab', 'status')] as const),

@@ -17,8 +17,9 @@ import type { Effect, LossWarning, OutlineStep, StepPreview } from './step.ts'
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
 /**
  * The outcome of a run of the engine. `recovered` can be claimed only with evidence of what the verification examined.
+ * `abandoned` means that the run has closed another one, and says nothing about the cluster.
  */
-export type RunOutcome = GoodNews<'recovered'> | BadOutcome
+export type RunOutcome = GoodNews<'recovered'> | 'abandoned' | BadOutcome
 /**
  * The outcome in a journal. Some commands keep a journal without recovering anything: `kdr escalate` ends as
  * `delivered`, and a prune of backups as `finished`. The outcome `ended` says nothing about the result.

@@ -93,13 +93,15 @@ const MAX_JOURNALS = 200
  * 2. Find the last closed one: it ended its incident, the cluster was seen healthy after it, or a long pause followed.
  * 3. Return the runs after that one.
  *
- * For a resume, the result omits the `resumed` run itself, and includes the runs of that run's own incident.
+ * For a resume, the result omits the `resumed` run itself, and includes the runs of that run's own incident. No pause
+ * closes an `abandoned` run: nothing else would pass its loss on to the next recovery.
  */
 export const findIncidentRuns = (
   { runs, healthyAt }: IncidentSources,
   target: TargetIdentity,
   now: Instant,
   resumed?: string,
+  abandoned?: string,
 ): readonly IncidentRun[] => {
   // The runs of `kdr verify` are not read, because its `--watch` leaves a journal every minute.
   const recoveries = runs
@@ -111,7 +113,7 @@ export const findIncidentRuns = (
 
   const lastClosed = recoveries.findLastIndex((each, at) => {
     const [lastActiveAt, next] = [getLastActivity(each), recoveries[at + 1]]
-    const isContinued = next !== undefined && listJoinedRuns(next).includes(each.run)
+    const isContinued = each.run === abandoned || (next !== undefined && listJoinedRuns(next).includes(each.run))
     const isIdle = (next === undefined ? now : getLastActivity(next)) - lastActiveAt > MAX_INCIDENT_IDLE_MS
     return hasEndedIncident(each) || lastActiveAt <= (healthyAt ?? 0) || (isIdle && !isContinued)
   })

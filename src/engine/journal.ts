@@ -273,6 +273,8 @@ const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
  * token. A resume takes them from the configuration.
  */
 const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
+  'run',
+  'earlierRuns',
   'store',
   'name',
   'what',

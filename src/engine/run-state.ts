@@ -112,8 +112,9 @@ type RunStateDraft = ReturnType<typeof createRunStateDraft>
 export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; readonly exitCode: number }): boolean =>
   outcome === 'recovered'
     ? exitCode !== EXIT_CODES.stopped.code
-    : outcome === 'unverified' &&
-      (exitCode === EXIT_CODES.breached.code || exitCode === EXIT_CODES.backupIncomplete.code)
+    : outcome === 'abandoned' ||
+      (outcome === 'unverified' &&
+        (exitCode === EXIT_CODES.breached.code || exitCode === EXIT_CODES.backupIncomplete.code))
 
 /** When each topic and group of a restore opened to its clients. */
 export const listOpenings = (lines: readonly JournalLine[]): readonly Opening[] =>

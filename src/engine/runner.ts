@@ -22,6 +22,7 @@ import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis } from '../units.ts'
+import { findAbandonment, runAbandonedError } from './abandonment.ts'
 import { adviseAfterRun, concludeAdvice } from './advice.ts'
 import { ApprovalMissingError } from './approval.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
@@ -64,7 +65,7 @@ const watchRto = (context: RunContext): (() => void) => {
   const { clock } = deps.ports
   const { rto, rpoWindow } = deps.scenario.objectives
   const stopped = new AbortController()
-  const pendingPercents = ESCALATION_PERCENTS.filter((percent) => !past.rtoMarks.has(percent))
+  const pendingPercents = ESCALATION_PERCENTS.filter((percent) => rto > 0 && !past.rtoMarks.has(percent))
   const recordMark = (percent: EscalationPercent, elapsed: Millis): void => {
     const { lostWindow } = context
     const loss = {
@@ -180,7 +181,9 @@ export const executeRun = <Options>(
  */
 const findEarlierRuns = (deps: RunDeps<never>, target: TargetIdentity, resumed?: string) => {
   const { scenario, ports, store, incidentSources = { runs: store, healthyAt: null } } = deps
-  return scenario.joinsIncident ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed) : undefined
+  return scenario.joinsIncident
+    ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed, scenario.abandons)
+    : undefined
 }
 
 const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
@@ -270,6 +273,8 @@ const resumeRun = async <Options>(
   const parts = deps.scenario.steps(deps.options)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
+    const abandonment = findAbandonment(deps.store, run)
+    if (abandonment !== null) throw runAbandonedError(run, abandonment)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const earlier = findEarlierRuns(deps, target, run)
     journal.record({

@@ -183,9 +183,17 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   }
 }
 
+/** Judges a run that has closed the run `abandoned`. Its loss is what the incident has found so far. */
+const judgeAbandoningRun = (context: RunContext, abandoned: string): JudgedRun => {
+  const skipped = [...context.skipped].map(([key, reason]) => `skipped ${key} (${reason})`)
+  const why = [`run ${abandoned} is closed`, ...skipped].join('; ')
+  return { ...judgeHaltedRun(context, new RunHalt(why, 'unverified', 'ok', kdr('diagnose'))), outcome: 'abandoned' }
+}
+
 /** Judges a run that has reached its end. It is verified only if no step was skipped and one proved the recovery. */
 export const judgeCompletedRun = (context: RunContext): JudgedRun => {
-  const { skipped, recoveredAt, examined } = context
+  const { skipped, recoveredAt, examined, deps } = context
+  if (deps.scenario.abandons !== undefined) return judgeAbandoningRun(context, deps.scenario.abandons)
   const unverified = (detail: string, why = detail) =>
     judgeHaltedRun(context, new RunHalt(why, 'unverified', 'failed', null, { detail }))
   if (skipped.size > 0) {
@@ -239,6 +247,8 @@ const hasEndedIncident = async (
   earlier: readonly IncidentRun[],
 ): Promise<boolean> => {
   const isVerified = examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
+  // An abandoning run leaves an open incident open, and begins none.
+  if (deps.scenario.abandons !== undefined) return earlier.length === 0
   if ((!isVerified && cause !== 'nothing-to-recover') || shortfalls.some(({ repair }) => repair !== undefined))
     return false
   if (!isVerified && earlier.length === 0) return true

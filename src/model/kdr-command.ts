@@ -32,6 +32,7 @@ export const COMMAND_SELECTORS = {
   'runs report': ['argument', ...ON_STORE],
   'runs handover': ['argument', ...ON_STORE, 'timeout'],
   'runs resume': ['argument', ...ON_CLUSTER, 'deployment'],
+  'runs abandon': ['argument', ...ON_CLUSTER, 'deployment'],
   'runs sync': ['config', 'store'],
   objectives: ['config', 'store'],
   contacts: ['name', 'config'],

@@ -5,6 +5,9 @@ import { formatInstant, type Instant } from '../units.ts'
 /** The scenario of `kdr verify` in journals and run ids. */
 export const VERIFY_RUNBOOK_ID = 'verify'
 
+/** The scenario of `kdr runs abandon`. */
+export const ABANDON_RUNBOOK_ID = 'abandon'
+
 export const formatRunId = (startedAt: Instant, scenario: string, randomHex: string): string => {
   const stamp = formatInstant(startedAt).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
   return `${stamp}-${scenario}-${randomHex}`

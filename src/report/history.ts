@@ -1,11 +1,13 @@
 // Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
 // journal is reported as unreadable, and kdr never guesses from it.
+
+import { type Abandonment, adviseAfterAbandonment, findAbandonment } from '../engine/abandonment.ts'
 import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
 import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
 import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
-import { advise, kdr, kdrNext, spellCommands, toAdviceRecord } from '../model/advice.ts'
+import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
 import { isRunOfScenario } from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
@@ -34,6 +36,8 @@ export interface RunSummary {
   readonly replayed: RunState | null
   /** How the run is shared. Omitted if kdr knows of no backup store that has it. */
   readonly shared?: SharedRunInfo
+  /** Set if the run was given up. */
+  readonly abandoned?: Abandonment
 }
 
 const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
@@ -43,6 +47,7 @@ const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<
 const findRunEnd = (
   lines: readonly JournalLine[],
   started: JournalLineOf<'run.started'> | null,
+  abandoned: Abandonment | null,
 ): RunSummary['finished'] => {
   const last = lines.findLast(
     (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> =>
@@ -50,10 +55,11 @@ const findRunEnd = (
   )
   if (last?.type !== 'run.finished') return null
   const end = readRunEnd(last, lines)
+  const withHint = (hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
+  if (abandoned !== null) return withHint(adviseAfterAbandonment(abandoned))
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
-  const hint = kdr('drill', started.scenario, '--simulated')
-  return { ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) }
+  return withHint(kdr('drill', started.scenario, '--simulated'))
 }
 
 /** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
@@ -70,10 +76,14 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const folder = store.find(run)
   const { lines, torn, broken } = tryReadJournal(folder)
   const started = isRunStartedLine(lines[0]) ? lines[0] : null
-  const finished = findRunEnd(lines, started)
+  // Only a run that could be resumed needs the search through the other runs.
+  const end = findRunEnd(lines, started, null)
+  const mayBeOpen = started !== null && getRunKind(started) !== 'verification' && (end === null || !isRunFinal(end))
+  const abandoned = mayBeOpen ? findAbandonment(store, run) : null
+  const finished = abandoned === null ? end : findRunEnd(lines, started, abandoned)
   const copyOf = started === null || started.run === run ? null : started.run
   const isUnreadable = broken !== null || started === null || copyOf !== null
-  const progress = finished === null ? 'unfinished' : 'finished'
+  const progress = finished === null && abandoned === null ? 'unfinished' : 'finished'
   const state = isUnreadable ? 'unreadable' : progress
   return {
     run,
@@ -86,6 +96,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     broken,
     copyOf,
     replayed: state === 'unreadable' ? null : replayJournal(lines),
+    ...(abandoned && { abandoned }),
     ...(folder.shared && { shared: folder.shared }),
   }
 }
@@ -135,9 +146,10 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
  * prune, is planned again instead; a verification must be new to show the current state; and a simulated cluster ends
  * with its drill.
  */
-export const acceptsResume = ({ state, started, replayed, finished }: RunSummary): boolean =>
-  started !== null &&
-  (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification')
+export const acceptsResume = ({ state, started, replayed, finished, abandoned }: RunSummary): boolean =>
+  abandoned !== undefined ||
+  (started !== null &&
+    (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification'))
     ? false
     : state === 'unfinished' ||
       (replayed !== null &&

@@ -10,6 +10,7 @@ import { readLoss, readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { decideLoss, formatLostRecords } from '../model/loss.ts'
+import { ABANDON_RUNBOOK_ID } from '../model/run-id.ts'
 import { isIncomplete, type RunVerdict } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
@@ -120,11 +121,12 @@ export const ESCALATE_RUNBOOK_ID = 'escalate'
 export const PRUNE_RUNBOOK_ID = 'prune-backups'
 export const RETENTION_RUNBOOK_ID = 'restore-retention'
 
-export type RunKind = 'recovery' | 'restore' | 'retention' | 'verification' | 'call' | 'prune' | 'job'
+export type RunKind = 'recovery' | 'restore' | 'retention' | 'abandon' | 'verification' | 'call' | 'prune' | 'job'
 
 const RUN_KINDS: ReadonlyMap<string, RunKind> = new Map([
   ['restore-backup', 'restore'],
   [RETENTION_RUNBOOK_ID, 'retention'],
+  [ABANDON_RUNBOOK_ID, 'abandon'],
   ['verify', 'verification'],
   [ESCALATE_RUNBOOK_ID, 'call'],
   [PRUNE_RUNBOOK_ID, 'prune'],
@@ -141,7 +143,7 @@ export const hasObjectives = (kind: RunKind | null): boolean => kind === 'recove
 
 /** Tells whether the run did all that it set out to do. */
 export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): boolean =>
-  ['recovered', 'delivered', 'finished', 'ended'].includes(outcome)
+  ['recovered', 'delivered', 'finished', 'ended', 'abandoned'].includes(outcome)
 
 /**
  * Tells whether the cluster was seen to work at the end. A run that passed a verification and then failed or stopped
@@ -208,6 +210,7 @@ const SUCCESS_LABELS: Readonly<Record<RunKind, string>> = {
   recovery: 'recovered',
   restore: 'restored',
   retention: 'restored',
+  abandon: 'done',
   verification: 'passed',
   call: 'delivered',
   prune: 'pruned',

@@ -36,6 +36,7 @@ const OUTCOME_LABELS: Readonly<Record<PlainWord<JournalOutcome>, string>> = {
   delivered: 'DELIVERED',
   finished: 'DONE',
   ended: 'ENDED',
+  abandoned: 'ABANDONED',
   unverified: 'NOT VERIFIED',
   declined: 'DECLINED, nothing changed',
   refused: 'REFUSED, nothing changed',
@@ -168,6 +169,10 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
   if (cause === 'incomplete') return 'RECOVERED, but the restore is INCOMPLETE'
   const successLabel = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (successLabel !== undefined) return successLabel
+  if (dryRun && kind === 'abandon' && finished.outcome !== 'unknown')
+    return finished.exitCode === 0
+      ? 'DRY RUN complete: nothing was changed'
+      : 'DRY RUN: kdr would refuse to abandon the run'
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
   if (dryRun) return 'DRY RUN: kdr would refuse this recovery'
@@ -321,7 +326,9 @@ const formatRunResult = (
     ),
     formatStoppedStep(finished, kind),
     isMeasured && formatTimeResult(finished, started),
-    isMeasured && `Loss: ${describeLoss(finished, started)}`,
+    (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
+      started !== null &&
+      `Loss: ${describeLoss(finished, started)}`,
     isMeasured && formatEarlierRuns(finished),
   ])
 }

@@ -2,6 +2,7 @@
 // keeps a backup from being deleted while kdr reads it. Without the release, `kdr backup prune` would keep that backup
 // for another day.
 import { releaseLeasesOf } from '../../backup/read/read-leases.ts'
+import { readAbandonAttempt } from '../../engine/abandonment.ts'
 import { isResumable, readRunSummary } from '../../report/history.ts'
 import { seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -11,14 +12,19 @@ import { openLocalState } from '../wiring/world.ts'
 const STORE_TIMEOUT_MS = seconds(15)
 
 /**
- * Releases the leases of `run` in the store `where`, unless the run can be resumed. An error of the store is ignored,
- * because a lease also expires by itself.
+ * Releases the leases of `run` in the store `where`, and those of a run that it has abandoned, unless it can be resumed.
+ * An error of the store is ignored, because a lease also expires by itself.
  */
 export const releaseLeasesOfEndedRun = async (invocation: Invocation, where: string, run: string): Promise<void> => {
   const { store: runs, clock } = await openLocalState(invocation.env)
-  if (!runs.list().includes(run) || isResumable(readRunSummary(runs, run))) return
+  const summary = runs.list().includes(run) ? readRunSummary(runs, run) : null
+  if (summary === null || isResumable(summary)) return
+  const abandoning = readAbandonAttempt(summary.lines)
+  const closed = abandoning?.isFinished ? [abandoning.options.run, ...abandoning.options.earlierRuns] : []
 
   await withStore(withoutOutageWait(chooseStoreByLocation(invocation, where)), (store) =>
-    releaseLeasesOf(store, run, clock.now(), clock.deadline(STORE_TIMEOUT_MS)),
+    Promise.all(
+      [run, ...closed].map((each) => releaseLeasesOf(store, each, clock.now(), clock.deadline(STORE_TIMEOUT_MS))),
+    ),
   ).catch(() => {})
 }

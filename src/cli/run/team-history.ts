@@ -9,6 +9,7 @@ import { toTeamLockName } from '../../backup/runs/team-lock.ts'
 import type { CachedJournal } from '../../backup/runs/team-store.ts'
 import type { TeamWorker } from '../../backup/runs/worker-calls.ts'
 import { compact, unique } from '../../collections.ts'
+import { findAbandonment } from '../../engine/abandonment.ts'
 import { readAdvice } from '../../engine/old-journals.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, type Message, spellParts } from '../../model/advice.ts'
@@ -211,9 +212,11 @@ export const mergeRunHistory = (
   return history
 }
 
-/** Whether a colleague has continued this run on another machine. The lock that the run left here is then stale. */
+/** Whether a colleague has continued or abandoned this run. A lock that the run has left here is then stale. */
 export const isContinuedElsewhere = ({ store, encrypted }: RunHistory, run: string): boolean =>
-  encrypted.includes(run) || (store.list().includes(run) && Boolean(store.find(run).shared?.copy))
+  encrypted.includes(run) ||
+  findAbandonment(store, run) !== null ||
+  (store.list().includes(run) && Boolean(store.find(run).shared?.copy))
 
 interface RunHistoryOptions {
   /** Waits only about a second for a store, and prints nothing. This is for commands in an incident. */

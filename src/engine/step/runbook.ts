@@ -109,6 +109,7 @@ export type RunbookPart = (Step | RunbookPhase | ForEachPart | ChoicePart) & {
 }
 
 export interface RecoveryObjectives {
+  /** 0 if the run recovers nothing, and so has no objectives. */
   readonly rto: Millis
   /** The largest acceptable loss of acknowledged records. */
   readonly rpoRecords: number
@@ -165,6 +166,8 @@ export interface Runbook<Options> {
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */
   readonly joinsIncident?: boolean
+  /** The run that this one gives up. Such a runbook verifies nothing, and belongs to the incident of that run. */
+  readonly abandons?: string
   /** Called before each question that lets logs lose their last records. It returns null if no client is affected. */
   readonly warnOfLoss?: (world: ReadWorld, now: Survey | null, logEnds: LogEnds) => Promise<LossWarning | null>
   /**

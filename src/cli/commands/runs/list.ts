@@ -23,6 +23,7 @@ export const spec = defineCommand({
 
 const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines, shared } = summary
+  if (summary.abandoned !== undefined) return 'abandoned'
   if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'
   const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
   return isResumable(summary) ? `${text}, can be resumed` : text
@@ -50,6 +51,7 @@ export const toRunListJson = (summary: RunSummary) => {
     verdict: finished?.verdict ?? null,
     stoppedAt: finished?.stoppedAt ?? null,
     resumable: acceptsResume(summary),
+    abandonedBy: summary.abandoned?.by ?? null,
     path: summary.path,
     shared: shared ? { store: shared.store, alive: shared.lock?.alive ?? null, copy: shared.copy } : null,
   }

@@ -15,9 +15,10 @@ import { spec as restoreSpec } from '../backup/restore/restore.ts'
 import { spec as failbackSpec } from '../failback.ts'
 import { spec as failoverSpec } from '../failover.ts'
 import { spec as recoverSpec } from '../recover/spec.ts'
+import { spec as abandonSpec } from './abandon/abandon.ts'
 
 /** The commands that begin a run. */
-const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec]
+const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec, abandonSpec]
 
 /** The flags of dry runs, which cannot be resumed. */
 const REHEARSAL_FLAGS = ['dry-run', 'assume-failure']

@@ -4,20 +4,12 @@ import { existsSync } from 'node:fs'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { teamLockedError } from '../../../backup/runs/sharing.ts'
 import { mayTakeTeamLock, toTeamLockName } from '../../../backup/runs/team-lock.ts'
-import { compact } from '../../../collections.ts'
+import { type AbandonOptions, readAbandonAttempt, runAbandonedError } from '../../../engine/abandonment.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
-import { type ExitName, onCode, usageError } from '../../../errors.ts'
+import { type ExitName, usageError } from '../../../errors.ts'
 import { advise, asNext, kdr, kdrNext } from '../../../model/advice.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../model/run-id.ts'
-import type { RunStore } from '../../../ports/run-store.ts'
-import {
-  acceptsResume,
-  findLatestResumableRun,
-  type RunSummary,
-  readRunSummary,
-  resolveRunId,
-} from '../../../report/history.ts'
 import { RETENTION_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
@@ -33,21 +25,19 @@ import {
 } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
-import { printWrapped } from '../../output/text.ts'
 import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, resolveScenario } from '../../run/scenario.ts'
 import { openScenarioSession } from '../../run/scenario-session.ts'
 import { buildRunDeps } from '../../run/session.ts'
-import { findStoreOfRun } from '../../run/store-of-run.ts'
-import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
-import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
-import { refineSelection } from '../../terminal.ts'
-import { loadCommandConfig } from '../../wiring/cluster-names.ts'
+import type { ResumedRun } from '../../run/team-deps.ts'
+import { isFromColleague } from '../../run/team-history.ts'
 import { selectPair } from '../../wiring/pair.ts'
-import { openLocalState, openWorld } from '../../wiring/world.ts'
+import { openWorld } from '../../wiring/world.ts'
 import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 import { runRetentionRestore } from '../backup/restore/retention.ts'
+import { executeAbandon } from './abandon/execute.ts'
+import { findUnfinishedRun, selectClusterOfRun } from './find-run.ts'
 import { addConfirmations, listRepeatableFlags, requireSameFlags } from './repeated-flags.ts'
 
 const OWN_FLAGS = { ...APPROVAL_FLAGS, ...UNFENCED_FLAG, ...STORE_FLAG, ...DEPLOYMENT_FLAG, ...CLUSTER_FLAGS }
@@ -66,40 +56,6 @@ export const spec = defineCommand({
 })
 
 type ResumeInvocation = InvocationOf<typeof spec>
-
-const chooseRun = (store: RunStore, { args: [named], globals, options }: ResumeInvocation): RunSummary =>
-  named === undefined
-    ? findLatestResumableRun(store, globals.cluster, compact([options.namespace, options.context, options.project]))
-    : readRunSummary(store, resolveRunId(store, named))
-
-/**
- * Finds the run to resume, preferring one of this machine. For such a run, kdr waits only briefly for the backup store,
- * in which colleagues share their runs, to see whether one of them has continued it.
- */
-const findRunToResume = async (invocation: ResumeInvocation): Promise<ResumedRun> => {
-  const [namedRun] = invocation.args
-  const localRun = await openLocalState(invocation.env)
-    .then(({ store }) => chooseRun(store, invocation))
-    .catch(onCode(null, 'run-not-found', 'no-unfinished-run'))
-
-  // Also read the store in which this run was shared, even if the command line names no store.
-  const teamOfRun =
-    localRun?.started &&
-    findTeamOfRun(
-      withClusterOfSummary(invocation, localRun),
-      { name: localRun.started.cluster, kind: 'found' },
-      localRun,
-      () => {},
-    )
-  const history = await openRunHistory(invocation, { quick: localRun !== null, also: teamOfRun ?? null })
-
-  // Read the run again, now with the lines that a colleague may have added.
-  const updatedRun = localRun && readRunSummary(history.store, localRun.run)
-  if (updatedRun !== null && (namedRun !== undefined || acceptsResume(updatedRun))) return { past: updatedRun, history }
-  if (updatedRun !== null)
-    invocation.terminal.err(`note: ${updatedRun.shared?.copy?.by} has ended run ${updatedRun.run}`)
-  return { past: chooseRun(history.store, invocation), history }
-}
 
 /**
  * Throws `locked` if the lock in the backup store forbids this resume. The engine checks that again later, but this
@@ -126,7 +82,7 @@ const relocateDeployment =
   }
 
 export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
-  const resumed = await findRunToResume(invocation)
+  const resumed = await findUnfinishedRun(invocation)
   const { past, history } = resumed
   if (past.copyOf !== null)
     throw usageError(`${past.run} is a copy of run ${past.copyOf}`, kdr('runs', 'resume', past.copyOf), 'not-resumable')
@@ -158,23 +114,23 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   const { executeRun, loadRunState } = await import('../../../engine/runner.ts')
   // Load the journal now, so that a corrupt one fails before kdr connects to a cluster.
   const { cluster, scenario: id, options } = loadRunState(history.store.find(past.run))
-  const { cluster: requested = cluster } = invocation.globals
-  // A colleague's configuration may have another name for the same cluster.
-  if (requested !== cluster && !isFromColleague(past))
-    throw usageError(
-      `run ${past.run} recovers ${cluster}, not ${requested}`,
-      'remove --cluster: the journal has the name of the cluster',
-      'other-cluster',
-    )
+  if (past.abandoned !== undefined) throw runAbandonedError(past.run, past.abandoned)
+  const abandoning = readAbandonAttempt(past.lines)
+  if (abandoning !== null) {
+    const { topics = abandoning.options.topics, producersStopped = false } =
+      invocation.options as Partial<AbandonOptions>
+    if (topics !== abandoning.options.topics)
+      throw usageError(
+        `run ${past.run} did not begin with --topics ${topics}`,
+        kdr('runs', 'abandon', abandoning.options.run, '--topics', `${topics}`),
+      )
+    requireTeamLock(invocation, resumed)
+    return executeAbandon(invocation, history, { ...abandoning.options, producersStopped }, past)
+  }
 
+  const { runInvocation, store } = selectClusterOfRun(invocation, past)
   if (past.started !== null) requireSameFlags(invocation.argv ?? [], past.started, REPEATABLE_FLAGS)
   requireTeamLock(invocation, resumed)
-  const runInvocation = withClusterOfSummary(invocation, past)
-  if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)
-    printWrapped(invocation.terminal, `note: the run began with ${past.started.config}; name your own with --config`)
-
-  const store = past.started === null ? undefined : findStoreOfRun(runInvocation, past.started)
-  if (store !== undefined) refineSelection(invocation.terminal, { store })
   if (id === RESTORE_RUNBOOK_ID)
     return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, resumed)
   if (id === RETENTION_RUNBOOK_ID)

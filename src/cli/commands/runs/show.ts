@@ -3,6 +3,7 @@
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
+import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import type { RunEvent } from '../../../engine/events.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readRunEnd } from '../../../engine/old-journals.ts'
@@ -190,7 +191,7 @@ const formatResumeHint = (summary: RunSummary): Message =>
 
 const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary, following: boolean): void => {
   const { terminal } = invocation
-  const { started, finished, torn, broken } = summary
+  const { started, finished, torn, broken, abandoned } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
   // Skip the first line, `run.started`, because the heading above already names the run.
@@ -204,7 +205,9 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
       terminal,
       'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
     )
+  if (abandoned !== undefined) printWrapped(terminal, `This run was abandoned by run ${abandoned.by}.`, 'out')
   if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary), terminal))
+  else if (abandoned !== undefined) terminal.out(advise`Next: ${adviseAfterAbandonment(abandoned)}`)
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
     terminal.out(isResumable(summary) ? formatOpenRun(summary) : advise`Unfinished: ${formatResumeCommand(started)}`)

@@ -14,6 +14,7 @@ export const hasEndedElsewhere = (history: RunHistory, run: string): boolean => 
   if (history.encrypted.includes(run) || !isContinuedElsewhere(history, run)) return false
 
   const summary = readRunSummary(history.store, run)
+  if (summary.abandoned?.isFinished) return true
   // A copy has `diverged` if it lacks lines that this machine has written. Its end then proves nothing about this
   // machine's run.
   return summary.finished !== null && summary.shared?.copy?.diverged === false && !isResumable(summary)

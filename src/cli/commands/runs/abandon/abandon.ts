@@ -1,0 +1,80 @@
+// kdr runs abandon [run]: gives up an unfinished run. This file chooses the run and the options, and execute.ts runs it.
+import {
+  type AbandonOptions,
+  listAbandonAttempts,
+  readAbandonAttempt,
+  TOPIC_CHOICES,
+} from '../../../../engine/abandonment.ts'
+import { isRunFinal } from '../../../../engine/run-state.ts'
+import { type ExitName, usageError } from '../../../../errors.ts'
+import { kdr } from '../../../../model/advice.ts'
+import { isResumable, type RunSummary, readRunSummary } from '../../../../report/history.ts'
+import { getRunKind } from '../../../../report/journal-summary.ts'
+import {
+  APPROVAL_FLAGS,
+  CLUSTER_FLAGS,
+  DEPLOYMENT_FLAG,
+  DRY_RUN_FLAG,
+  STORE_FLAG,
+  STREAMING_FORMATS,
+} from '../../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../../invocation.ts'
+import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
+import { findUnfinishedRun } from '../find-run.ts'
+import { executeAbandon } from './execute.ts'
+
+const { '--step <id=answer>': _, ...ABANDON_APPROVAL_FLAGS } = APPROVAL_FLAGS
+
+export const spec = defineCommand({
+  flags: {
+    '--topics <choice>': {
+      help: 'for an unfinished restore: keep its topics as they are and open them, or delete them to start again',
+      choices: TOPIC_CHOICES,
+    },
+    '--producers-stopped': 'you confirm that no producer writes to these topics; needed to delete them without a fence',
+    ...DRY_RUN_FLAG,
+    ...ABANDON_APPROVAL_FLAGS,
+    ...STORE_FLAG,
+    ...DEPLOYMENT_FLAG,
+    ...CLUSTER_FLAGS,
+  },
+  moreHelp: () =>
+    '\nkdr undoes the temporary changes that are safe to undo, and names the others.\n' +
+    'It undoes no repair, and never reverses a failover.',
+  examples: [
+    'kdr runs abandon --dry-run',
+    'kdr runs abandon <run> --topics delete',
+    'kdr runs abandon <run> --non-interactive --allow change',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+/** Throws a usage error unless the run is one that could have been resumed. */
+const requireAbandonable = ({ run, started, finished, copyOf }: RunSummary): void => {
+  if (copyOf !== null)
+    throw usageError(`${run} is a copy of run ${copyOf}`, kdr('runs', 'abandon', copyOf), 'not-resumable')
+  if (started && (['store', 'simulated'].includes(started.platform) || getRunKind(started) === 'verification'))
+    throw usageError(`run ${run} leaves nothing to abandon on a cluster`, kdr('runs', 'show', run), 'not-resumable')
+  if (finished !== null && isRunFinal(finished))
+    throw usageError(`run ${run} has finished, and kdr undoes no repair`, kdr('runs', 'show', run), 'run-finished')
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  // Parse these flags only for their errors, so that a typo is reported before the cluster is opened.
+  parseForcedGuards(invocation)
+  parseGrants(invocation)
+
+  const { past: found, history } = await findUnfinishedRun(invocation)
+  // An abandoning run stands for the run that it gives up.
+  const past = readRunSummary(history.store, readAbandonAttempt(found.lines)?.options.run ?? found.run)
+  requireAbandonable(past)
+
+  const attempts = listAbandonAttempts(history.store).filter(({ options }) => options.run === past.run)
+  const open = attempts.findLast(({ id }) => isResumable(readRunSummary(history.store, id)))
+  const { topics = open?.options.topics ?? null, producersStopped = false, dryRun } = invocation.options
+  const options: AbandonOptions = { run: past.run, earlierRuns: attempts.map(({ id }) => id), topics, producersStopped }
+
+  // The same command continues an attempt that was cut off. Another choice of topics needs a new run.
+  const isRepeat = open !== undefined && open.options.topics === topics && !dryRun
+  return executeAbandon(invocation, history, options, isRepeat ? readRunSummary(history.store, open.id) : undefined)
+}

@@ -1,0 +1,55 @@
+// The first and the last task of `kdr runs abandon`: they check that the run may be given up, and close it.
+import type { JournalLine } from '../../engine/journal.ts'
+import { isRunFinal, replayJournal } from '../../engine/run-state.ts'
+import { inspect, perform, type Step } from '../../engine/step.ts'
+import { kdr } from '../../model/advice.ts'
+import { minutes, seconds } from '../../units.ts'
+
+export interface AbandonedRun {
+  readonly id: string
+  /** Its journal, as the command has read it before it took the lock. */
+  readonly lines: readonly JournalLine[]
+  readonly readAgain: () => readonly JournalLine[]
+}
+
+const BUDGET = { expected: seconds(1), deadline: minutes(2) }
+
+const countIntents = (lines: readonly JournalLine[]): number =>
+  lines.filter(({ type }) => type === 'step.intent').length
+
+export const checkRunUnfinished = ({ id, lines, readAgain }: AbandonedRun): Step =>
+  inspect<{ readonly run: string }>({
+    id: 'abandon-check-run',
+    title: 'Check that the run is unfinished',
+    why: 'Someone may have resumed the run since kdr read its journal.',
+    budget: BUDGET,
+    brief: true,
+    resolve: async () => {
+      const current = readAgain()
+      const finished = replayJournal(current)?.finished
+      if (finished && isRunFinal(finished)) return { blocked: `run ${id} has finished`, hint: kdr('runs', 'show', id) }
+      if (countIntents(current) > countIntents(lines))
+        return { blocked: `run ${id} has made another change meanwhile`, hint: kdr('runs', 'show', id) }
+      return { target: { run: id } }
+    },
+    summary: ({ run }) => `After the first change below, run ${run} can no longer be resumed`,
+  })
+
+/** The intent of this task closes the run, unless an earlier change has: see engine/abandonment.ts. */
+export const closeRun = ({ id }: AbandonedRun): Step =>
+  perform<{ readonly run: string }, null>({
+    id: 'abandon-close-run',
+    title: 'Close the run',
+    why: 'While a run is open, kdr advises resuming it, and keeps its backup from being pruned.',
+    effect: 'change',
+    guards: [],
+    budget: BUDGET,
+    brief: true,
+    resolve: async () => ({ target: { run: id } }),
+    preview: ({ run }) => ({
+      sentence: `close run ${run}`,
+      changes: ['it can no longer be resumed. Its repairs and its journal stay'],
+    }),
+    act: async () => null,
+    summary: () => 'the run is closed',
+  })

@@ -62,6 +62,7 @@ const isVerdict = objectWith({
   coverage: arrayOf(isCoverage),
   loss: optional(objectWith({ kind: isString, records: nullable(isNumber), why: nullable(isString) })),
   incident: optional(objectWith({ earlierRuns: isStringArray, over: isBoolean })),
+  left: optional(arrayOf(objectWith({ kind: isString, what: isString, undo: isString, commands: isStringArray }))),
   missedTargets: isStringArray,
   ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
 })

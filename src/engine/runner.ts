@@ -7,6 +7,7 @@
 // 4. Execute the steps in order (walk.ts and live.ts).
 // 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, choose the advice, run the
 //    team's own closing steps, and write the last line of the journal.
+
 import { createHash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
@@ -39,6 +40,7 @@ import {
   mapStrings,
   restoreRedactedOptions,
 } from './journal-values.ts'
+import { reportLeftChanges } from './left-changes/ending.ts'
 import { createLiveInterpreter } from './live.ts'
 import { RunHalt } from './outcome.ts'
 import { findStepPosition, toOutlineField, withoutStepNumber } from './outline.ts'
@@ -52,7 +54,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import type { RunbookPart } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
-import { judgeCompletedRun, judgeHaltedRun, judgeIncident, reportCutOffSets, reportRemainingFence } from './verdict.ts'
+import { judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
 import { walkRunbook } from './walk.ts'
 
 /**
@@ -373,13 +375,9 @@ const runLocked = async (
   stopRtoWatch()
 
   const stoppedAt = thrown === null ? undefined : findStepPosition(deps.scenario.outline, journal.stepNumber)
-  // A restore that ends early may leave the DENY ACLs behind that keep clients out. `reportRemainingFence` adds that to
-  // the result. This "fence" has nothing to do with the lock's fencing token.
-  const judged =
-    thrown === null
-      ? judgeCompletedRun(context)
-      : await reportRemainingFence(context, reportCutOffSets(context, folder, judgeHaltedRun(context, thrown.error)))
+  const ended = thrown === null ? judgeCompletedRun(context) : judgeHaltedRun(context, thrown.error)
   await undoTemporaryChanges(context)
+  const judged = await reportLeftChanges(context, folder, ended)
   const withIncident = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
   const withOwnSteps = await finishOwnSteps(context, ownStepRunner, {
     ...withIncident,

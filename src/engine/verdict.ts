@@ -7,21 +7,15 @@
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { formatKdrCommand, kdr, type Message, spellCommands } from '../model/advice.ts'
-import { parseAclKey } from '../model/contents.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
-import { listFenceMarkerNames } from '../model/fence-acls.ts'
 import type { Known } from '../model/known.ts'
-import { valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
-import { buildVerdict, type FollowUp, type Shortfall } from '../model/verdict.ts'
-import type { RunFolder } from '../ports/run-store.ts'
-import { formatDuration, type Millis, plural, seconds } from '../units.ts'
+import { buildVerdict, type Shortfall } from '../model/verdict.ts'
+import { formatDuration, type Millis, plural } from '../units.ts'
 import type { RunContext } from './context.ts'
-import { CREATE_SETS_STEP, describeCutOffSets, listCutOffSets } from './cut-off-sets.ts'
 import { type IncidentRun, involvesLostData, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
-import { readJournal } from './journal.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
 
 export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' | 'gates' | 'hint'> {
@@ -273,45 +267,4 @@ export const judgeIncident = async (
   const [startedAt] = earlier.flatMap(({ lines }) => lines[0]?.at ?? []).sort()
   const incident = { earlierRuns: earlier.map(({ run }) => run), over, ...omitUndefined({ startedAt }) }
   return { ...end, verdict: { ...end.verdict, incident } }
-}
-
-const FENCE_READ_TIMEOUT_MS = seconds(5)
-
-/**
- * Adds a follow-up if a restore has ended early and left its fence behind: the DENY ACLs that keep clients out. kdr
- * asks the brokers, even after Ctrl-C, because the last survey may be older than the last change of those ACLs. If the
- * brokers do not answer, it uses that survey.
- */
-export const reportRemainingFence = async (
-  { deps, changed, surveyMemory }: RunContext,
-  end: JudgedRun,
-): Promise<JudgedRun> => {
-  if (deps.scenario.restoresData !== true || !changed) return end
-  const live = await deps.ports.backup.acls(deps.ports.clock.deadline(FENCE_READ_TIMEOUT_MS)).catch(() => null)
-  const surveyed = surveyMemory.last && valueForDisplay(surveyMemory.last.rights, null)
-  const acls = live?.known ? live.value : [...(surveyed ? valueForDisplay(surveyed.acls, []) : [])].map(parseAclKey)
-  const names = listFenceMarkerNames(acls)
-  if (names.topics.length + names.groups.length === 0) return end
-
-  const fence: FollowUp = {
-    kind: 'lift-fence',
-    text: 'finish this restore to lift its fence. Until then, DENY ACLs refuse clients, and some producers drop refused records',
-    command: null,
-    ...names,
-  }
-  return { ...end, verdict: { ...end.verdict, followUps: [fence, ...(end.verdict.followUps ?? [])] } }
-}
-
-/** Puts first in the ending of a run that a StatefulSet may be gone, whatever else has ended the run. */
-export const reportCutOffSets = ({ open, failure }: RunContext, folder: RunFolder, end: JudgedRun): JudgedRun => {
-  const sets = open.size === 0 ? [] : listCutOffSets(readJournal(folder).lines)
-  if (sets.length === 0) return end
-  const warning = describeCutOffSets(sets, folder.path)
-  const { detail } = end.verdict
-  return {
-    ...end,
-    why: `${warning}; ${end.why}`,
-    hint: failure?.key === CREATE_SETS_STEP || failure?.kind === 'failed' ? end.hint : kdr('runs', 'resume', folder.id),
-    verdict: { ...end.verdict, detail: detail ? `${warning}; ${detail}` : warning },
-  }
 }

@@ -5,6 +5,7 @@
 // survey, and describe.ts adds the sentences and commands.
 
 import type { Message } from './advice.ts'
+import type { PairRunKind } from './pair/pair.ts'
 
 /** Changes of settings, by key. A value of null removes the setting. */
 type SettingChanges = Readonly<Record<string, string | null>>
@@ -13,6 +14,8 @@ type SettingChanges = Readonly<Record<string, string | null>>
 interface ItemDetails {
   /** StatefulSets whose recreation was cut off. `file` is the manifest in the run's folder. */
   'deleted-sets': { readonly file: string }
+  /** Topics that a restore has deleted in order to replace them. */
+  'deleted-topics': unknown
   'stopped-nodes': unknown
   /** `replicas` is the number of instances to start again. */
   'stopped-applications': { readonly replicas: number }
@@ -21,7 +24,11 @@ interface ItemDetails {
   /** StatefulSets that kdr has changed from OrderedReady to Parallel. */
   'parallel-sets': unknown
   /** Topics that a restore has not finished. `settings` ends the load mode, and is null if the plan is not known. */
-  'loading-topics': { readonly settings: SettingChanges | null }
+  'loading-topics': {
+    readonly settings: SettingChanges | null
+    /** False if an older kdr began the load, and set no load marker. */
+    readonly hasMarker: boolean
+  }
   fence: { readonly type: 'topic' | 'group' }
   /** Restored topics whose retention is off. `settings` turns it on, and Kafka then deletes the older records. */
   'suspended-retention': { readonly settings: SettingChanges }
@@ -48,7 +55,28 @@ interface ItemDetails {
   'stopped-mirror': unknown
 }
 
-export type LeftKind = keyof ItemDetails
+/** The kinds of changes, the most urgent first. */
+export const LEFT_KINDS = [
+  'deleted-sets',
+  'deleted-topics',
+  'stopped-nodes',
+  'stopped-applications',
+  'write-block',
+  'stopped-mirror',
+  'loading-topics',
+  'fence',
+  'import-mode',
+  'paused-operator',
+  'unmanaged-topics',
+  'suspended-retention',
+  'changed-replicas',
+  'throttles',
+  'parallel-sets',
+  'unclean-election-off',
+  'cleaner-backoff',
+] as const
+
+export type LeftKind = (typeof LEFT_KINDS)[number]
 export type LeftItem<Kind extends LeftKind = LeftKind> = { readonly name: string } & ItemDetails[Kind]
 
 /** The things of one kind that a run has changed, or was about to change. */
@@ -59,18 +87,21 @@ export type TemporaryChange<Kind extends LeftKind = LeftKind> = {
     readonly run: string | null
     /** Set in a move: the cluster that has the change. */
     readonly side?: 'source' | 'target'
+    readonly move?: { readonly pair: string; readonly kind: PairRunKind }
     readonly items: readonly LeftItem<Each>[]
   }
 }[Kind]
 
-export type LeftState = { readonly state: 'present' | 'gone' } | { readonly state: 'unchecked'; readonly why: string }
+type LeftState = { readonly state: 'present' | 'gone' } | { readonly state: 'unchecked'; readonly why: string }
 
 /** A change after its comparison with the cluster. Items in different states are in different entries. */
 export type LeftChange<Kind extends LeftKind = LeftKind> = TemporaryChange<Kind> & LeftState
 
 /** A change as screens and JSON show it. */
 export type DescribedChange<Text = Message> = LeftChange & {
-  readonly what: Text
+  readonly what: string
+  /** What the commands do, or when to run them. */
+  readonly undo: string
   /** The first of `commands`. */
   readonly command: Text
   /** The commands that take the change back. */
@@ -83,3 +114,22 @@ export const listLeftItems = <Kind extends LeftKind>(
   kind: Kind,
 ): readonly LeftItem<Kind>[] =>
   changes.flatMap((each) => (each.kind === kind && each.state !== 'gone' ? (each.items as LeftItem<Kind>[]) : []))
+
+// The values by which kdr recognises its own changes of settings.
+
+/**
+ * kdr's rate for each broker. It copies about 3 TB a day, and leaves enough of a gigabit link for clients. The number
+ * is not round, so that a later run recognises the throttle of an earlier one.
+ */
+export const THROTTLE_BYTES_PER_SECOND = '40000007'
+export const ALL_REPLICAS = '*'
+
+/** Whether kdr has set this value: its special rate on a broker, or `*` on a topic that did not have it before. */
+export const isKdrThrottle = (
+  { type, before }: LeftItem<'throttles'>,
+  key: string,
+  value: string | undefined,
+): boolean =>
+  type === 'broker' ? value === THROTTLE_BYTES_PER_SECOND : value === ALL_REPLICAS && before[key] !== ALL_REPLICAS
+
+export const CLEANER_BACKOFF = { key: 'log.cleaner.backoff.ms', defaultValue: '15000' } as const

@@ -3,6 +3,7 @@
 // and reports only display it.
 
 import { compact, joinTruncated } from '../collections.ts'
+import type { DescribedChange } from './left-changes.ts'
 import type { Loss } from './loss.ts'
 
 /** Something that a recovery did not bring back. */
@@ -101,6 +102,8 @@ export interface RunVerdict {
   readonly coverage: readonly Coverage[]
   /** The work that is left for people. Omitted if there is none. */
   readonly followUps?: readonly FollowUp[]
+  /** The temporary changes that are left. Set if a run that has changed something ends early, or abandons another. */
+  readonly left?: readonly DescribedChange<string>[]
   /** The loss of the whole incident so far. Omitted in a dry run, and by an older kdr. */
   readonly loss?: Loss
   /** Set for the recovery of a cluster. If it is `over`, the cluster is healthy and the incident has ended. */

@@ -2,6 +2,7 @@
 // (named groups), loops (`forEach`) and choices between branches.
 
 import type { Fact } from '../../model/facts.ts'
+import type { TemporaryChange } from '../../model/left-changes.ts'
 import type { LogEnds } from '../../model/loss.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
@@ -175,6 +176,8 @@ export interface Runbook<Options> {
    * resume instead of asking the diagnosis.
    */
   readonly restoresData?: boolean
+  /** The temporary changes of the run that this one abandons. Every ending lists those that are still there. */
+  readonly inheritedChanges?: (options: Options) => readonly TemporaryChange[]
   /** The numbered steps, which are the same for all options. */
   readonly outline: Outline
   readonly steps: (options: Options) => readonly RunbookPart[]

@@ -33,6 +33,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
+import { CLEANER_BACKOFF } from '../../model/left-changes.ts'
 import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import { findBrokerNode, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -144,8 +145,6 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
         : { state: 'not-started', detail: `the damaged copy still leads ${joinTruncatedBy(left, formatPartition)}` }
     },
   })
-
-const CLEANER_BACKOFF = { key: 'log.cleaner.backoff.ms', defaultValue: '15000' } as const
 
 /** Restarts a broker's cleaner threads by changing a setting of the cleaner, and then changing it back. */
 const restartLogCleaner = async (world: WriteWorld, broker: number, signal: AbortSignal): Promise<void> => {

@@ -1,5 +1,6 @@
 // Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set. At the end it
 // removes its own and restores the old values. If kdr crashes before that, a later run removes them.
+
 import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -8,16 +9,10 @@ import { planThrottleRemoval, type ThrottleRemoval } from '../../judgement/plans
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue } from '../../model/known.ts'
+import { ALL_REPLICAS, isKdrThrottle, THROTTLE_BYTES_PER_SECOND } from '../../model/left-changes.ts'
 import type { ReplicationThrottle } from '../../model/survey.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
-
-/**
- * kdr's rate for each broker. It copies about 3 TB a day, and leaves enough of a gigabit link for clients. The number
- * is not round, so that a later run recognises the throttle of an earlier one.
- */
-const THROTTLE_BYTES_PER_SECOND = '40000007'
-const ALL_REPLICAS = '*'
 
 /** The timeout of a throttle step. Each topic takes one request, and there may be thousands of topics. */
 const THROTTLE_TIMEOUT_MS = minutes(20)
@@ -45,10 +40,6 @@ const getThrottleKeys = ({ type }: ThrottledResource): readonly string[] => THRO
 const getThrottleValues = (all: readonly ReplicationThrottle[], { type, name }: ThrottledResource): ThrottleValues =>
   all.find((each) => each.type === type && each.name === name)?.values ?? {}
 
-/** Whether kdr has set this value: its special rate on a broker, or `*` on a topic that did not have it before. */
-const isSetByKdr = ({ type, before }: PlannedThrottle, key: string, value: string | undefined): boolean =>
-  type === 'broker' ? value === THROTTLE_BYTES_PER_SECOND : value === ALL_REPLICAS && before[key] !== ALL_REPLICAS
-
 /**
  * Returns the throttles that an unfinished run has left. kdr recognises them by its special rate on a broker. If no
  * broker has that rate, it assumes that the topics' throttle settings were made by the operator too.
@@ -59,7 +50,7 @@ const findAbandonedThrottles = (all: readonly ReplicationThrottle[]): readonly P
   )
   const found = hasKdrRate ? all.map(({ type, name }): PlannedThrottle => ({ type, name, before: {} })) : []
   return found.filter((each) =>
-    getThrottleKeys(each).some((key) => isSetByKdr(each, key, getThrottleValues(all, each)[key])),
+    getThrottleKeys(each).some((key) => isKdrThrottle(each, key, getThrottleValues(all, each)[key])),
   )
 }
 
@@ -81,7 +72,7 @@ export const planThrottles = (
     // end.
     const leftover = abandoned.find((each) => each.type === type && each.name === name)
     const values = Object.entries(getThrottleValues(all, { type, name })).filter(
-      ([key, value]) => leftover === undefined || !isSetByKdr(leftover, key, value),
+      ([key, value]) => leftover === undefined || !isKdrThrottle(leftover, key, value),
     )
     return { type, name, before: Object.fromEntries(values) }
   })
@@ -109,7 +100,7 @@ const computeRevertConfigs = (
 ): Readonly<Record<string, string | null>> =>
   Object.fromEntries(
     getThrottleKeys(each).flatMap((key) =>
-      isSetByKdr(each, key, getThrottleValues(all, each)[key]) ? [[key, each.before[key] ?? null]] : [],
+      isKdrThrottle(each, key, getThrottleValues(all, each)[key]) ? [[key, each.before[key] ?? null]] : [],
     ),
   )
 

@@ -1,0 +1,301 @@
+// Says which tasks make a temporary change, and which take one back. The rules go by the ids and targets in a journal,
+// so they also cover the runs of older releases. Every other task that changes something must be listed as a repair in
+// test/simulated/left-changes.test.ts.
+
+import { showsLoadMarker } from '../../model/contents.ts'
+import type { LeftItem, LeftKind, TemporaryChange } from '../../model/left-changes.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+
+type Side = TemporaryChange['side']
+type Settings = Readonly<Record<string, string>>
+type Named = { readonly name: string }
+type Topics = { readonly topics: readonly string[] }
+
+/** The temporary changes so far, while a journal is read. */
+export interface ChangeLedger {
+  /** `source` in a move, and otherwise undefined. */
+  readonly source: Side
+  add<Kind extends LeftKind>(kind: Kind, items: readonly LeftItem<Kind>[], side?: Side): void
+  remove(kind: LeftKind, items: readonly Named[] | 'all', side?: Side): void
+  /** Lists the results of these earlier tasks of the run, oldest first. */
+  listResults<T>(...tasks: readonly string[]): readonly T[]
+}
+
+type Rule<Target = never> = (ledger: ChangeLedger, target: Target) => void
+
+interface TaskRules {
+  /** Applies from the task's intent on, because the change may have happened without a result in the journal. */
+  readonly begun?: Rule
+  /** Applies once the task was seen to work. */
+  readonly done?: Rule
+}
+
+const toItems = (names: readonly string[]): readonly Named[] => names.map((name) => ({ name }))
+
+const forTasks = (ids: readonly string[], rules: TaskRules) => Object.fromEntries(ids.map((id) => [id, rules]))
+
+/** Returns the ids that these tasks have in the stages of a restore. */
+const inStages = (...ids: readonly string[]): readonly string[] =>
+  ids.flatMap((id) => [id, `first-${id}`, `written-${id}`])
+
+// Nodes and applications
+
+type Nodes = { readonly member?: string; readonly members?: readonly string[] }
+const listNodes = ({ member, members }: Nodes) => toItems(members ?? (member === undefined ? [] : [member]))
+
+const stopNodes: Rule<Nodes> = (ledger, target) => ledger.add('stopped-nodes', listNodes(target))
+const startNodes: Rule<Nodes> = (ledger, target) => ledger.remove('stopped-nodes', listNodes(target))
+
+/** A restart stops the node first, unless it has no incarnation. */
+const RESTART: TaskRules = {
+  begun: (ledger, target: Nodes & { readonly uid?: string | null }) => target.uid && stopNodes(ledger, target),
+  done: startNodes,
+}
+
+interface Applications {
+  readonly applications?: readonly LeftItem<'stopped-applications'>[]
+  readonly unscalable?: readonly string[]
+}
+
+const stopApplications: Rule<Applications> = (ledger, { applications = [], unscalable = [] }) => {
+  const stopped = applications.filter(({ name }) => !unscalable.includes(name)).toReversed()
+  const items = stopped.map(({ name, replicas }) => ({ name, replicas }))
+  ledger.add('stopped-applications', items, ledger.source)
+}
+
+const startApplications: Rule<Applications> = (ledger, { applications = [] }) =>
+  ledger.remove('stopped-applications', applications)
+
+/**
+ * A rebuild also keeps the applications stopped that its deployment creates, or that an earlier run has stopped. Its
+ * journal does not name them, so it gets an entry without items, which the check fills from kdr's marks.
+ */
+const keepApplicationsStopped = (ledger: ChangeLedger): void => {
+  if (ledger.listResults('find-applications').length > 0) ledger.add('stopped-applications', [])
+}
+
+// Replicas
+
+type Assigned = TopicPartition & { readonly assigned?: readonly number[] }
+type Election = Assigned & { readonly reordered?: readonly number[] | null }
+type Refetch = TopicPartition & Readonly<Record<'kept' | 'replicas', readonly number[]>>
+
+const toPartitionItem = ({ topic, partition }: TopicPartition) => ({
+  name: formatPartition({ topic, partition }),
+  topic,
+  partition,
+})
+
+const reorderReplicas: Rule<readonly Election[]> = (ledger, elections) => {
+  const recorded = ledger
+    .listResults<{ readonly endangered?: readonly Assigned[] }>('record-replicas', 'compare-replicas', 'compare-stopped-replicas')
+    .flatMap(({ endangered = [] }) => endangered)
+  const firstOrders = new Map(recorded.toReversed().map((each) => [formatPartition(each), each.assigned]))
+  const items = elections.flatMap(({ reordered, assigned, ...at }) => {
+    const replicas = assigned ?? firstOrders.get(formatPartition(at)) ?? null
+    return reordered ? [{ ...toPartitionItem(at), temporary: reordered, replicas }] : []
+  })
+  ledger.add('changed-replicas', items)
+}
+
+// Restores
+
+interface JournalledPlan {
+  readonly topics?: readonly { readonly target: string; readonly load: Settings; readonly final: Settings }[]
+  readonly beyond?: readonly { readonly topic: string }[]
+}
+
+const readPlan = (ledger: ChangeLedger) => {
+  const { topics = [], beyond = [] } = ledger.listResults<JournalledPlan>('check-target', 'plan-topic').at(-1) ?? {}
+  return {
+    topics: new Map(topics.map((each) => [each.target, each])),
+    beyond: new Set(beyond.map(({ topic }) => topic)),
+  }
+}
+
+const enterLoadMode: Rule<Topics> = (ledger, { topics }) => {
+  const plans = readPlan(ledger).topics
+  const items = topics.map((name) => {
+    const plan = plans.get(name)
+    if (plan === undefined) return { name, settings: null, hasMarker: true }
+    const settings = { ...Object.fromEntries(Object.keys(plan.load).map((key) => [key, null])), ...plan.final }
+    return { name, settings, hasMarker: showsLoadMarker(new Map(Object.entries(plan.load))) }
+  })
+  ledger.add('loading-topics', items)
+  keepApplicationsStopped(ledger)
+}
+
+const suspendRetention: Rule<Topics> = (ledger, { topics }) => {
+  const plan = readPlan(ledger)
+  const toItem = (name: string) => {
+    const final = plan.topics.get(name)?.final ?? {}
+    const settings = Object.fromEntries(['retention.ms', 'retention.bytes'].map((key) => [key, final[key] ?? null]))
+    return { name, settings }
+  }
+  ledger.add('suspended-retention', topics.filter((name) => plan.beyond.has(name)).map(toItem))
+}
+
+const addTopics =
+  (kind: 'deleted-topics' | 'unmanaged-topics' | 'unclean-election-off' | 'write-block', side?: Side): Rule<Topics> =>
+  (ledger, { topics }) =>
+    ledger.add(kind, toItems(topics), side)
+
+const removeTopics =
+  (...kinds: readonly LeftKind[]): Rule<Topics> =>
+  (ledger, { topics }) => {
+    for (const kind of kinds) ledger.remove(kind, toItems(topics))
+  }
+
+const replaceTopics: Rule<Topics> = (ledger, target) => {
+  addTopics('deleted-topics')(ledger, target)
+  enterLoadMode(ledger, target)
+}
+
+type Fence = Topics & { readonly groups: readonly string[] }
+const listFenced = ({ topics, groups }: Fence): readonly LeftItem<'fence'>[] => [
+  ...topics.map((name) => ({ name, type: 'topic' as const })),
+  ...groups.map((name) => ({ name, type: 'group' as const })),
+]
+
+type Throttles = { readonly throttled: readonly LeftItem<'throttles'>[] }
+type Sets = { readonly sets: readonly Named[] }
+
+/** The tasks that make a temporary change, or take one back. */
+export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
+  ...forTasks(['stop-remains', 'stop-to-clear', 'stop-crash-loop', 'hold-brokers', 'hold-missing-pods'], {
+    begun: stopNodes,
+  }),
+  ...forTasks(['stop-member', 'stop-foreign-member', 'stop-empty-member', 'stop-controllers', 'stop-broker', 'stop-sets'], {
+    begun: stopNodes,
+  }),
+  ...forTasks(['start-broker', 'start-stopped-broker', 'start-member', 'start-member-again', 'start-controllers'], { done: startNodes }),
+  ...forTasks(['restart-registry', 'restart-for-import'], RESTART),
+  // This id restarts a node in the recovery of the registry, and starts applications in a rebuild.
+  'start-registry': {
+    ...RESTART,
+    done: (ledger, target: Nodes & Applications) => {
+      startNodes(ledger, target)
+      startApplications(ledger, target)
+    },
+  },
+  'hold-applications': { begun: stopApplications },
+  'apply-deployment': { begun: keepApplicationsStopped },
+  ...forTasks(['first-start-registry', 'start-connect', 'start-applications'], { done: startApplications }),
+
+  'pause-operator': {
+    begun: (ledger, { member }: { member: string }) => ledger.add('paused-operator', toItems([member])),
+  },
+  'unpause-operator': {
+    done: (ledger, target: Nodes) => {
+      ledger.remove('paused-operator', 'all')
+      startNodes(ledger, target)
+    },
+  },
+  'free-ordinals': {
+    begun: (ledger, { sets }: Sets) =>
+      ledger.add(
+        'parallel-sets',
+        sets.map(({ name }) => ({ name })),
+      ),
+  },
+  ...forTasks(['order-ordinals', 'create-statefulset'], {
+    done: (ledger, { sets }: Sets) => {
+      ledger.remove('parallel-sets', sets)
+      ledger.remove('deleted-sets', sets)
+    },
+  }),
+
+  'lay-throttle': {
+    begun: (ledger, { throttled }: Throttles) =>
+      ledger.add(
+        'throttles',
+        throttled.map(({ name, type, before = {} }) => ({ name, type, before })),
+      ),
+  },
+  'lift-throttle': { done: (ledger) => ledger.remove('throttles', 'all') },
+  'disable-unclean': { begun: addTopics('unclean-election-off') },
+  'elect-unclean': { begun: (ledger, election: Election) => reorderReplicas(ledger, [election]) },
+  ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer'], {
+    begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicas(ledger, elections),
+  }),
+  'restore-order': {
+    done: (ledger, { orders }: { orders: readonly TopicPartition[] }) =>
+      ledger.remove('changed-replicas', orders.map(toPartitionItem)),
+  },
+  'fetch-again': {
+    begun: (ledger, { refetches }: { refetches: readonly Refetch[] }) =>
+      ledger.add(
+        'changed-replicas',
+        refetches.map((each) => ({ ...toPartitionItem(each), temporary: each.kept, replicas: each.replicas })),
+      ),
+    done: (ledger, { refetches }: { refetches: readonly Refetch[] }) =>
+      ledger.remove('changed-replicas', refetches.map(toPartitionItem)),
+  },
+  'restart-cleaners': {
+    begun: (ledger, { brokers }: { brokers: readonly number[] }) =>
+      ledger.add('cleaner-backoff', toItems(brokers.map(String))),
+    done: (ledger) => ledger.remove('cleaner-backoff', 'all'),
+  },
+
+  'enter-import': {
+    begun: (ledger, { url }: { url: string }) => {
+      const [before] = ledger.listResults<{ readonly mode?: string | null }>('check-registry')
+      ledger.add('import-mode', [{ name: url, mode: before?.mode ?? 'READWRITE' }])
+    },
+  },
+  'leave-import': { done: (ledger) => ledger.remove('import-mode', 'all') },
+
+  'fence-clients': { begun: (ledger, fence: Fence) => ledger.add('fence', listFenced(fence)) },
+  ...forTasks([...inStages('lift-fence'), 'last-lift-fence'], {
+    done: (ledger, fence: Fence) => ledger.remove('fence', listFenced(fence)),
+  }),
+  'delete-topics': { begun: addTopics('deleted-topics') },
+  'create-topics': { begun: enterLoadMode, done: removeTopics('deleted-topics') },
+  'written-replace-topics': { begun: replaceTopics, done: removeTopics('deleted-topics') },
+  'replace-topic': {
+    begun: (ledger, { topic }: { topic: string }) => replaceTopics(ledger, { topics: [topic] }),
+    done: (ledger, { topic }: { topic: string }) => ledger.remove('deleted-topics', toItems([topic])),
+  },
+  ...forTasks(inStages('enter-load-mode'), { begun: enterLoadMode }),
+  // A run that continues the load of an earlier one finds the topics in load mode, and takes them over.
+  ...forTasks(inStages('preserve-offsets', 'load-data'), {
+    begun: (ledger) => {
+      const finished = new Set(
+        ledger.listResults<Topics>(...inStages('restore-configs')).flatMap(({ topics }) => topics),
+      )
+      enterLoadMode(ledger, { topics: [...readPlan(ledger).topics.keys()].filter((name) => !finished.has(name)) })
+    },
+  }),
+  ...forTasks(inStages('restore-configs'), {
+    begun: suspendRetention,
+    done: removeTopics('loading-topics', 'deleted-topics'),
+  }),
+  ...forTasks(['expire-old', 'restore-retention'], {
+    done: (ledger, { topics }: { topics: readonly { readonly topic: string }[] }) =>
+      ledger.remove('suspended-retention', toItems(topics.map(({ topic }) => topic))),
+  }),
+  ...forTasks(inStages('unmanage-topics'), { begun: addTopics('unmanaged-topics') }),
+  ...forTasks(['manage-topics', 'manage-expiring-topics', 'manage-kept-topics', 'manage-kept-expiring-topics'], {
+    done: removeTopics('unmanaged-topics', 'suspended-retention'),
+  }),
+
+  'fence-source': { begun: addTopics('write-block', 'source') },
+  'fence-target': { begun: addTopics('write-block', 'target') },
+  'switch-active': { done: (ledger) => ledger.remove('write-block', 'all', 'target') },
+  'hold-primary': {
+    begun: (
+      ledger,
+      { sets, running }: { sets: readonly (Named & { replicas: number })[]; running: readonly Named[] },
+    ) => {
+      const pods = sets.flatMap(({ name, replicas }) => Array.from({ length: replicas }, (_, at) => `${name}-${at}`))
+      ledger.add('stopped-nodes', toItems([...pods, ...running.map(({ name }) => name)]), 'source')
+    },
+  },
+  ...forTasks(['stop-mirror', 'stop-unseeded-mirror'], {
+    begun: (ledger) => ledger.add('stopped-mirror', toItems(['incoming']), 'target'),
+  }),
+  'start-mirror': { done: (ledger) => ledger.remove('stopped-mirror', 'all', 'target') },
+  'stop-outgoing-mirror': { begun: (ledger) => ledger.add('stopped-mirror', toItems(['outgoing']), 'source') },
+  'start-outgoing-mirror': { done: (ledger) => ledger.remove('stopped-mirror', 'all', 'source') },
+}

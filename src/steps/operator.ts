@@ -59,7 +59,7 @@ interface OperatorTarget {
  * Builds the step that ends a pause which this or an earlier run has set, and releases the held nodes. A pause that a
  * person has set stays in place.
  */
-const unpauseOperator = (disks: ReplicaDisks): Step =>
+export const unpauseOperator = (disks: ReplicaDisks): Step =>
   act<OperatorTarget & { readonly endsPause: boolean }>({
     id: 'unpause-operator',
     title: 'Give back what kdr has paused or held down',

@@ -45,7 +45,7 @@ interface BlockedStatefulSet {
   readonly because: readonly string[]
 }
 
-interface PodOrderCheck {
+export interface PodOrderCheck {
   readonly blocked: readonly BlockedStatefulSet[]
 }
 
@@ -254,7 +254,7 @@ interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
 
 /** Builds a step that recreates the affected StatefulSets with another podManagementPolicy, keeping their pods. */
 const buildPolicyChangeStep = (
-  order: Decision<PodOrderCheck>,
+  order: Pick<Decision<PodOrderCheck>, 'value'>,
   disks: ReplicaDisks,
   { policy, nothing, buildNeedCheck, ...spec }: PolicyChangeSpec,
 ): Step =>
@@ -397,7 +397,7 @@ export const unblockPod = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, 
   return [waitForLowerPods(broker), buildPolicyChangeStep(order, disks, { ...TO_PARALLEL, buildNeedCheck })]
 }
 
-export const restoreOrderedPodStart = (order: Decision<PodOrderCheck>, disks: ReplicaDisks): Step =>
+export const restoreOrderedPodStart = (order: Pick<Decision<PodOrderCheck>, 'value'>, disks: ReplicaDisks): Step =>
   buildPolicyChangeStep(order, disks, {
     id: 'order-ordinals',
     title: 'Let the StatefulSet start its pods in order again',

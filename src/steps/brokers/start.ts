@@ -79,7 +79,10 @@ const describeOtherId = ({ name, id }: ClusterNode, broker: number): string | nu
  * Returns the progress of a start, which is done when the broker runs, is registered and answers. The registration
  * alone is not enough, because the old one lasts until its session ends.
  */
-export const checkBrokerRejoined = (now: Survey, { broker, member: name, restarts }: FailedBroker): StepProgress => {
+export const checkBrokerRejoined = (
+  now: Survey,
+  { broker, member: name, restarts }: Pick<FailedBroker, 'broker' | 'member' | 'restarts'>,
+): StepProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
   if (needsNewPod(now, node)) return { state: 'not-started', detail: `${name} still has its old revision` }

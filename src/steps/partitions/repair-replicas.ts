@@ -59,7 +59,7 @@ const PROPAGATION = { every: seconds(0.2), timeout: seconds(30) }
 /** The most partitions that a question to the operator lists. */
 const MAX_LISTED = 20
 
-type ReplicaAssignment = TopicPartition & { readonly replicas: readonly number[] }
+export type ReplicaAssignment = TopicPartition & { readonly replicas: readonly number[] }
 
 const toAssignment = ({ topic, partition }: TopicPartition, replicas: readonly number[]): ReplicaAssignment => ({
   topic,
@@ -71,7 +71,7 @@ const without = (ids: readonly number[], removed: readonly number[]): readonly n
   ids.filter((id) => !removed.includes(id))
 
 /** Reassigns the partitions. Throws `reassignment-refused` if Kafka refuses any. */
-const assignReplicas = async (world: WriteWorld, all: readonly ReplicaAssignment[], signal: AbortSignal) => {
+export const assignReplicas = async (world: WriteWorld, all: readonly ReplicaAssignment[], signal: AbortSignal) => {
   const refused = await world.change.kafka.reassign(all, signal)
   if (refused.size > 0) throw new KdrError(describeKafkaRefusals(refused), { code: 'reassignment-refused' })
 }

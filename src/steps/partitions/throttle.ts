@@ -190,7 +190,7 @@ const describeNothingToRemove = (all: readonly ReplicationThrottle[], hasSetThro
  * Builds the step that removes the throttles of this run and of unfinished ones. It runs after every outcome, because a
  * forgotten throttle slows down replication for good.
  */
-export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step =>
+export const removeReplicationThrottle = (plan: Pick<Decision<ThrottledMovePlan>, 'valueOrNull'>): Step =>
   buildThrottleStep({
     id: 'lift-throttle',
     title: 'Remove the throttle',

@@ -125,32 +125,35 @@ const omitImportModes = (modes: SettingsBySubject): SettingsBySubject =>
  * Builds the step that leaves mode IMPORT. Unlike the other steps, it does not refuse if the registry has unexpected
  * schemas, because the mode must be left in any case.
  */
-export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Step =>
+export const buildLeaveImportStep = (resolve: RegistryModeStepSpec['resolve']): Step =>
   buildModeStep({
     id: 'leave-import',
     title: 'Switch the registry back to its former mode',
     why: 'In mode IMPORT clients cannot register schemas. An interrupted import leaves the registry in this mode.',
     change: 'clients can do what they could before, in mode READWRITE also register schemas',
     guards: [registryDependencyGuard()],
-    resolve: async (world) => {
-      const now = await world.survey()
-      if (!hasFacts(now, 'registry')) return explainUnread(now, 'registry')
-      const modes = listInstanceModes(now)
-      const imported = loss.valueOrNull()?.how === 'import'
-      const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
-      if (typeof mode !== 'string') return mode
-      if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode))) {
-        // Some registries never tell their mode.
-        const unread = findUnread(
-          'the mode of the registry',
-          now.registry.value?.instances.map((each) => each.mode) ?? [],
-        )
-        return nothingUnless(unread, `the mode is ${unique(modes).join(', ')}`)
-      }
+    resolve,
+  })
 
-      const [url] = listAnsweringUrls(now)
-      return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
-    },
+export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Step =>
+  buildLeaveImportStep(async (world) => {
+    const now = await world.survey()
+    if (!hasFacts(now, 'registry')) return explainUnread(now, 'registry')
+    const modes = listInstanceModes(now)
+    const imported = loss.valueOrNull()?.how === 'import'
+    const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
+    if (typeof mode !== 'string') return mode
+    if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode))) {
+      // Some registries never tell their mode.
+      const unread = findUnread(
+        'the mode of the registry',
+        now.registry.value?.instances.map((each) => each.mode) ?? [],
+      )
+      return nothingUnless(unread, `the mode is ${unique(modes).join(', ')}`)
+    }
+
+    const [url] = listAnsweringUrls(now)
+    return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
   })
 
 const listMissingSettings = (

@@ -56,6 +56,7 @@ const WARM_UP_MS: Millis = seconds(3)
 const PHASE_TITLES: ReadonlyMap<string, string> = new Map([
   ['check that it is healthy', 'check that the cluster is healthy'],
   ['write a ledger of acknowledged records', 'write test records'],
+  ['recover: verify', 'recover: verify, and the checks after that'],
   ['read the ledger back', 'read the test records back'],
 ])
 

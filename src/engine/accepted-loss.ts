@@ -2,9 +2,16 @@
 // loss of records. A value names partitions, or is `all` if the loss affects every partition of a backup.
 import { groupBy, unique } from '../collections.ts'
 import type { Gate } from './events.ts'
+import { type Effect, isHarmlessEffect } from './step/effects.ts'
 
 /** This value of `--accept-loss` stands for every partition of the backup. */
 export const ALL_PARTITIONS = 'all'
+
+/** The tasks that only record the operator's consent to a loss. Journals list them among the changes. */
+const CONSENT_TASKS: ReadonlySet<string> = new Set(['accept-loss', 'accept-failover', 'leave-out-stranded'])
+
+export const changesCluster = (task: { readonly key: string; readonly effect: Effect }): boolean =>
+  !isHarmlessEffect(task.effect) && !CONSENT_TASKS.has(task.key)
 
 const ACCEPT_LOSS_FLAG = '--accept-loss '
 

@@ -514,7 +514,11 @@ export const askAtGate = async (
   context.undoSteps.delete(step.id)
   if (step.optional === true) return false
   context.hasDeclinedStart = step.effect === 'restart'
-  const detail = context.changed ? `${step.title}; earlier steps have changed the cluster` : step.title
+  const earlier = context.hasChangedCluster
+    ? 'earlier steps have changed the cluster'
+    : 'kdr has not changed the cluster'
+  const state = context.changed ? `; ${earlier}` : ''
+  const detail = `the answer to "${step.title}" was no${state}`
   const outcome = context.changed ? 'stopped' : 'declined'
-  throw new RunHalt(`declined: ${detail}`, outcome, outcome, null, { detail })
+  throw new RunHalt(`declined: ${step.title}${state}`, outcome, outcome, null, { detail })
 }

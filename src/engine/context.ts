@@ -347,6 +347,8 @@ export class RunContext {
   readonly declinedSteps: StepPreview[] = []
   /** True if the run may have changed the cluster, in this or an earlier process. */
   changed: boolean
+  /** Like `changed`, but false while the operator has only accepted a loss. */
+  hasChangedCluster: boolean
   /** True if this process has begun a step that writes, even one that writes only to kdr's own objects. */
   hasActed = false
   /** The time of the latest proof of the recovery. */
@@ -400,6 +402,7 @@ export class RunContext {
     this.opened = [...past.opened]
     this.findings = new Map(past.findings)
     this.changed = past.changed
+    this.hasChangedCluster = past.hasChangedCluster
     this.proved = new Map(past.proved)
     this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
     this.skipped = new Map([...past.skipped].filter(([key]) => !isOwnStepKey(key)))

@@ -10,7 +10,7 @@ import type { PlatformLocation } from '../model/location.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
-import type { OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
+import type { FollowUp, OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
 import type { StepPosition } from './outline.ts'
 import type { Effect, LossWarning, OutlineStep, StepPreview } from './step.ts'
 
@@ -329,6 +329,8 @@ export type TransientEntry =
       /** The step only reads, and has found nothing that the operator must know. */
       readonly routine?: true
     })
+  /** A rehearsal has found work that a later task will ask of the operator. It comes before the first question. */
+  | { readonly type: 'todo.foreseen'; readonly followUps: readonly FollowUp[] }
   /** At a terminal: the changes that are left. It comes before the first question, and when the plan has changed. */
   | {
       readonly type: 'plan.made'

@@ -6,7 +6,7 @@ import type { ExitName } from '../errors.ts'
 import type { AdviceRecord } from '../model/advice.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
-import type { RunVerdict, SignalName } from '../model/verdict.ts'
+import type { FollowUp, RunVerdict, SignalName } from '../model/verdict.ts'
 import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { IncidentLog, ReadPorts, WritePorts } from '../ports/world.ts'
@@ -42,6 +42,8 @@ export interface ChangePlan {
   readonly changes: readonly PlannedChange[]
   /** The reason why kdr cannot plan to the end of the run yet, or null if it can. */
   readonly endsAt: string | null
+  /** What the operator must do before these changes. */
+  readonly needs?: readonly FollowUp[]
   /** The version of the plan, counted from 1. It grows whenever the list of changes turns out differently. */
   readonly revision: number
 }

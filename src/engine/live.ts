@@ -9,6 +9,7 @@
 //
 // A step that only reads has stages 1 and 5. An intent that was never settled is called open. After a crash or a
 // failure, kdr checks on the cluster whether an open intent has taken effect, and never repeats it blindly.
+
 import { errorText } from '../errors.ts'
 import { advise, spellCommands } from '../model/advice.ts'
 import { explainUnread } from '../model/facts.ts'
@@ -16,6 +17,7 @@ import type { OwnStep } from '../model/own-steps.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { seconds } from '../units.ts'
+import { changesCluster } from './accepted-loss.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
 import { askAgain, createRepeatRule, noteOnce } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
@@ -447,6 +449,7 @@ export const recordIntent = (
   context.hasActed = true
   registerUndo(context, step)
   if (!isHarmlessEffect(effect)) context.changed = true
+  context.hasChangedCluster ||= changesCluster({ key, effect })
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
 }
 

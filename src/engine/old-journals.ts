@@ -41,10 +41,12 @@ export const readShortfalls = (line: EventOf<'step.settled'>, lines: readonly Ru
 
 /** The beginnings of an old run's final sentence. The text that remains without them is the verdict's detail. */
 const HEADLINE_PATTERNS = [
-  /^(declined|stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
+  /^(stopped by the operator|the recovery is not verified|kdr cannot tell whether records were lost): /,
   /^recovered and verified(; the records of [^;,]+ are lost(, as accepted|; no one accepted this loss)?)?(; |$)/,
   /^stopped by SIG.*/,
 ]
+
+const rewordDecline = (why: string): string => why.replace(/^declined: ([^;]*)/, 'the answer to "$1" was no')
 
 const decodeCause = ({ outcome, exitCode, why }: EventOf<'run.finished'>): RunVerdict['cause'] => {
   if (outcome === 'unverified' && exitCode === EXIT_CODES.breached.code) return 'loss-unknown'
@@ -75,7 +77,7 @@ export const readRunEnd = <End extends EventOf<'run.finished'>>(
 
   const verdict = buildVerdict({
     cause: decodeCause(end),
-    detail: HEADLINE_PATTERNS.reduce((text, pattern) => text.replace(pattern, ''), why) || null,
+    detail: HEADLINE_PATTERNS.reduce((text, pattern) => text.replace(pattern, ''), rewordDecline(why)) || null,
     shortfalls,
     missedTargets: compact([isLate && 'rto', isBreached && (isOverRpo || !isLate) && 'rpo']),
     ownSteps: { leftOut: listRemarks('Left out: '), notDone: listRemarks('NOT DONE: ') },

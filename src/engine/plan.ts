@@ -9,6 +9,7 @@
 //    the new plan if that differs.
 import { isPlainObject } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
+import type { FollowUp } from '../model/verdict.ts'
 import { formatDuration, type Millis, minutes } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { EventSink } from './events.ts'
@@ -91,7 +92,7 @@ const skipFinishedSteps =
     }
   }
 
-type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt'>
+type RemainingChanges = Pick<ChangePlan, 'changes' | 'endsAt' | 'needs'>
 
 /**
  * Rehearses the rest of the run, and returns its changes. If the rehearsal fails, `endsAt` says why. If it times out,
@@ -103,18 +104,24 @@ const rehearseRest = async (context: RunContext): Promise<RemainingChanges & { r
   const timeout = PLAN_TIMEOUT_MS + (deps.timeout ?? 0)
   const signal = deps.ports.clock.deadline(timeout, AbortSignal.any([deps.interrupt.signal, ended.signal]))
   let currentStep = { key: '', title: 'Look at the cluster' }
+  const needs = new Map<string, FollowUp>()
   const events: EventSink = (event) => {
     if (event.type === 'step.started') currentStep = event
     else if (event.type === 'step.progress') deps.events(withoutStepNumber(event))
+    else if (event.type === 'todo.foreseen') {
+      for (const need of event.followUps) needs.set(need.text, need)
+      deps.events(event)
+    }
   }
 
   try {
     // A rehearsal reads the cluster only once, so that reading must include every part that the steps have asked for.
     const scenario = { ...deps.scenario, aspects: [...(deps.scenario.aspects ?? []), ...context.askedAspects] }
-    return await rehearse(
+    const { changes, endsAt } = await rehearse(
       { ...deps, scenario, events, interrupt: { ...deps.interrupt, signal } },
       skipFinishedSteps(context),
     )
+    return { changes, endsAt, needs: [...needs.values()] }
   } catch (error) {
     deps.interrupt.signal.throwIfAborted()
     if (!signal.aborted) return { changes: [], endsAt: errorMessage(error) }
@@ -150,7 +157,7 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     if (isAsPlanned) remaining = { changes: expected, endsAt: null }
     else if (!isStillSlow) remaining = await rehearseRest(context)
 
-    const { changes: plannedChanges, endsAt } = remaining
+    const { changes: plannedChanges, endsAt, needs = [] } = remaining
     const changes = [
       withStepNumber(current, context.journal.stepNumber),
       ...plannedChanges.filter(({ key }) => key !== current.key),
@@ -158,7 +165,7 @@ export const createPlanner = (context: RunContext): RunContext['planFrom'] => {
     const isNew = fingerprint(changes) !== fingerprint(expected)
     const doneCount = [...begunKeys].filter((key) => !changes.some((change) => change.key === key)).length
 
-    plan = { done: doneCount, changes, endsAt, revision: plan.revision + (isNew ? 1 : 0) }
+    plan = { done: doneCount, changes, endsAt, needs, revision: plan.revision + (isNew ? 1 : 0) }
     begunKeys.add(current.key)
     if (isNew) context.journal.show(toPlanEvent(plan))
     return plan

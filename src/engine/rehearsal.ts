@@ -11,7 +11,7 @@ import { omitUndefined } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { nameNextCommand, type Survey } from '../model/survey.ts'
-import { buildVerdict, type Opening } from '../model/verdict.ts'
+import { buildVerdict, listUrgentNeeds, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
@@ -324,6 +324,9 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
       const done = spellCommands(step.done(now, target), deps.selection)
       const result = opened === undefined ? done : { ...done, detail: `open to clients: ${done.detail}` }
       step.onDecided?.(target)
+      const followUps = spellCommands(step.followUps?.(target), deps.selection)
+      const urgent = listUrgentNeeds(followUps)
+      if (urgent.length > 0 && rehearsal.halt === null) show({ type: 'todo.foreseen', followUps: urgent })
       return show({
         type: 'step.settled',
         ...at,
@@ -331,7 +334,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
         target: null,
         detail: result.detail,
         ...classifyResult(step, target, result),
-        ...(step.followUps && { followUps: spellCommands(step.followUps(target), deps.selection) }),
+        ...omitUndefined({ followUps }),
         seconds: 0,
         proves: null,
       })

@@ -11,7 +11,7 @@ import { type PlatformLocation, readRunLocation } from '../model/location.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
-import { listGateLosses } from './accepted-loss.ts'
+import { changesCluster, listGateLosses } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
@@ -52,6 +52,7 @@ export interface RunState
   readonly choices: ReadonlyMap<string, string>
   /** True if the run may have changed the cluster. */
   readonly changed: boolean
+  readonly hasChangedCluster: boolean
   /** The number of the journal line of the first possible change, or null if there is none. */
   readonly changedAt: number | null
   /**
@@ -87,6 +88,7 @@ const createRunStateDraft = () => ({
   choices: new Map<string, string>(),
   skipped: new Map<string, string>(),
   changed: false,
+  hasChangedCluster: false,
   changedAt: null as RunState['changedAt'],
   gapAt: null as RunState['gapAt'],
   lossAccepted: new Set<string>(),
@@ -184,6 +186,7 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
     case 'step.intent':
       if (!isHarmlessEffect(line.effect)) {
         draft.changed = true
+        draft.hasChangedCluster ||= changesCluster(line)
         draft.changedAt ??= line.seq
         if (line.optional !== true) invalidateProofs(draft)
       }

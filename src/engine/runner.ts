@@ -411,11 +411,14 @@ const recordRunFinished = (journal: Journal, entry: JournalEntry): void => {
   }
 }
 
-/** Rehearses the run and shows only its progress messages, because the operator did not ask for a plan. */
+/** Rehearses the run and shows only its progress and what the operator must do first, but no plan. */
 const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
   rehearse({
     ...deps,
-    events: (event) => (event.type === 'step.progress' ? deps.events(withoutStepNumber(event)) : undefined),
+    events: (event) => {
+      if (event.type === 'step.progress') deps.events(withoutStepNumber(event))
+      else if (event.type === 'todo.foreseen') deps.events(event)
+    },
   })
 
 /**

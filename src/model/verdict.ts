@@ -79,6 +79,10 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
   readonly period?: { readonly from: string; readonly until: string | null }
 }
 
+/** Selects the work that cannot wait until the run ends. */
+export const listUrgentNeeds = (followUps: readonly FollowUp[] = []): readonly FollowUp[] =>
+  followUps.filter(({ when }) => when === 'before-opening')
+
 /** What one step adds to the verdict. */
 export interface StepFindings {
   readonly shortfalls?: readonly ReportedShortfall[]

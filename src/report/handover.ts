@@ -5,6 +5,7 @@
 // change before it is made, and a step has "settled" when it has its result.
 
 import { compact } from '../collections.ts'
+import { changesCluster } from '../engine/accepted-loss.ts'
 import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
@@ -114,7 +115,7 @@ const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): read
   return compact([
     unreadable !== null && `The journal is corrupted: ${unreadable}`,
     cause,
-    unreadable === null && !lines.filter(isLineType('step.intent')).some(isChangeLine) && 'kdr has changed nothing',
+    unreadable === null && !lines.filter(isLineType('step.intent')).some(changesCluster) && 'kdr has changed nothing',
     ...done.slice(-2).map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
     finished === null && failed !== undefined && `Failed: ${describeStepFailure(lines, failed)}`,
     finished !== null && `The run ended${describeLastStep(lines, finished)}: ${finished.why}`,
@@ -183,7 +184,7 @@ const describeResult = ({ lines, finished, resumable }: HandoverRequest, state: 
   return `${describeRunResult(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
 }
 
-/** Returns the RTO of a verified recovery, and otherwise the time until the run ended, or until now. */
+/** Returns the time of a verified recovery, and otherwise the time until the run ended, or until now. */
 const computeElapsedSeconds = ({ finished, at }: HandoverRequest, started: JournalLineOf<'run.started'>): number =>
   (hasVerifiedRecovery(finished) ? finished?.rtoSeconds : null) ?? secondsBetween(started.at, finished?.at ?? at)
 

@@ -107,10 +107,10 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
     detectedAt !== null &&
       resolvedAt !== null && ['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))],
     budget !== null && [
-      'Recovery time (RTO)',
+      'Recovery time',
       `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`,
     ],
-    loss !== null && ['Records lost (RPO)', describeRpo(loss)],
+    loss !== null && ['Records lost', describeRpo(loss)],
     earlier !== null && ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
     earlier !== null && ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
     ['Run', report.run],

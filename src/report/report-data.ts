@@ -57,7 +57,7 @@ export interface ReportSample extends Pick<TimelineEntry, 'at' | 'seconds'> {
 /** The part of the time target that the run has used. */
 export interface RtoUsage {
   readonly targetSeconds: number
-  /** The RTO; until the recovery is verified, the time so far. */
+  /** The recovery time; until the recovery is verified, the time so far. */
   readonly usedSeconds: number
   readonly verified: boolean
   /** The time during which kdr waited for the operator's answers. */

@@ -97,7 +97,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`config steps restore ${CONFIG}`, 0, '+ call-the-desk'],
   ['config schema', 0, 'draft-07'],
   [`contacts ${CONFIG}`, 0, 'desk 7'],
-  [`objectives ${CONFIG}`, 0, 'Recovery time (RTO)'],
+  [`objectives ${CONFIG}`, 0, 'Recovery time; its target is the RTO'],
   [`doctor ${CONFIG}`, 1, 'Node.js'],
   [`diagnose ${CONFIG} --cluster containers --timeout 30s`, 7, 'Cluster: containers (docker'],
   [`diagnose ${CONFIG} --cluster hosts --timeout 30s`, 7, 'no such host in this test'],

@@ -17,7 +17,7 @@ const screenShows = (screen: string, when: string | RegExp): boolean =>
 export const runInTerminal = (
   home: string,
   line: string,
-  keys: readonly (readonly [when: string | RegExp, typed: string])[],
+  keys: readonly (readonly [when: string | RegExp, typed: string | ((screen: string) => string)])[],
   env: Readonly<Record<string, string>> = {},
 ): Promise<{ readonly code: number | null; readonly screen: string }> =>
   new Promise((resolve) => {
@@ -42,7 +42,8 @@ export const runInTerminal = (
       if (next !== undefined && screenShows(screen.slice(read), next[0])) {
         left.shift()
         read = screen.length
-        setTimeout(() => child.stdin.write(next[1]), 300)
+        const [, typed] = next
+        setTimeout(() => child.stdin.write(typeof typed === 'string' ? typed : typed(screen)), 300)
       }
     })
     // `script` also exits with 0 when it is killed, and that is not kdr's exit code.

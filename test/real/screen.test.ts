@@ -133,7 +133,7 @@ describe('an approval prompt that waits for an answer', () => {
         return deps.observe(...asked)
       },
     })
-    await pane.waitFor(/… Lights out: looking at the cluster \(20 s, RTO 9 min left\)$/)
+    await pane.waitFor(/… Lights out: looking at the cluster \(20 s, 9 min to target\)$/)
     pane.press('y', 'Enter')
     await pane.waitFor(/^y/m)
     answer()

@@ -260,7 +260,7 @@ describe('the recovery from a complete loss', () => {
       const survivor = (now: Survey) =>
         changeNode(changeVolume(now, 'kafka3', { state: asKnown('blank'), clusterId: asKnown(null) }), 'kafka3', old)
       const stated = await statement((now) => now)
-      expect(stated).toMatch(/Everything written since .* UTC \(up to \d+ min\) will be lost/)
+      expect(stated).toMatch(/Everything written since .* UTC \(up to \d[\d. mins]+\) will be lost/)
       expect(await statement(survivor)).toBe(stated)
     },
   )

@@ -77,7 +77,7 @@ describe('a rebuild that was killed while it restored records', () => {
     const text = screen.join(' ').replaceAll(/ +/g, ' ')
     expect(view.next).toEqual([])
     expect(screen.length).toBeLessThanOrEqual(22)
-    expect(text).toMatch(/Verdict: at-risk a restore has not finished: .*orders.* in load mode; its DENY ACLs/)
+    expect(text).toMatch(/Verdict: at-risk a restore has not finished: .*orders.* temporary settings; its DENY ACLs/)
     expect(text).toMatch(/kdr runs resume .* kdr recover complete-loss .* remove what the restore has left/)
   })
 

@@ -20,7 +20,7 @@ const LINE_LIMITS: Readonly<Record<string, number>> = {
 }
 
 /** A restore prints this note only on a Node that cannot write zstd. It may be wrapped at any blank. */
-const ZSTD_NOTE = /;\s+kdr\s+must\s+re-encode\s.*?\swrite\s+zstd/gs
+const ZSTD_NOTE = /;\s+in\s+\d+\s+partitions?,\s+records\s+that\s.*?\swrite\s+zstd/gs
 
 /** Times change with every added request, and sizes with Node's zlib. They alone do not outdate a screen. */
 const maskMeasurements = (lines: readonly string[]): string =>

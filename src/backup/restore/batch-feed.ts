@@ -452,7 +452,7 @@ export const describeZstdFallback = (
   const partitions = canWriteZstd ? 0 : stored.filter(needsReencoding).length
   if (partitions === 0) return null
   return (
-    `kdr must re-encode batches of ${plural(partitions, 'partition')} (missing offsets, very small batches): ` +
-    'those with zstd become gzip, because only Node 22.15 or later can write zstd'
+    `in ${plural(partitions, 'partition')}, records that were compressed with zstd may be restored with gzip, ` +
+    'because only Node 22.15 or later can write zstd'
   )
 }

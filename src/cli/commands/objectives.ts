@@ -90,10 +90,10 @@ const noteUnverifiedRuns = (): readonly Message[] => [
 ]
 
 export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly Message[] => [
-  'Recovery time (RTO)',
+  'Recovery time; its target is the RTO',
   ...formatObjectiveTable(rows, getRtoColumns),
   '',
-  'Records lost (RPO), as a number or as the time in which they were written',
+  'Records lost, as a number or as a period; their target is the RPO',
   ...formatObjectiveTable(rows, getRpoColumns),
   ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs)
     ? noteUnverifiedRuns()

@@ -9,11 +9,13 @@ import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
+import { sumLostRecords } from '../../model/loss.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
-import { formatFollowUp } from '../../model/verdict.ts'
+import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
-import { Headings } from './headings.ts'
-import { listGateLines } from './question.ts'
+import { type HeadingOptions, Headings } from './headings.ts'
+import { QUIET_WAIT_MS } from './progress.ts'
+import { formatUrgentNeed, listGateLines } from './question.ts'
 import {
   formatDurationSeconds,
   formatPagingEvent,
@@ -22,11 +24,9 @@ import {
   type RunEventOfType,
   shortenRefusal,
 } from './run-messages.ts'
-import { joinWithLimit, type TextStyle, wrapText } from './text.ts'
+import { joinWithLimit, wrapText } from './text.ts'
 
-export interface ChecklistOptions {
-  readonly columns: () => number
-  readonly style: TextStyle
+export interface ChecklistOptions extends HeadingOptions {
   readonly verbose: boolean
   /** Whether kdr asks the operator. The question then says what a change does, so the checklist need not. */
   readonly asks: boolean
@@ -45,6 +45,21 @@ const formatTaskTitle = ({ step, key, title }: RunEventOfType<'step.started'>): 
   return item === '' || title.endsWith(` ${item.slice(1, -1)}`) ? title : `${title} ${item}`
 }
 
+/** Whether a result says that records or other data are lost, or may be. */
+const reportsLoss = ({
+  effect,
+  loss,
+  lossSeconds,
+  proves,
+  shortfalls = [],
+}: RunEventOfType<'step.settled'>): boolean => {
+  if (effect === 'lose-data' || shortfalls.length > 0 || lossSeconds) return true
+  if (loss === undefined) return false
+  // Every verification of a rebuilt cluster has the doubt that a backup cannot count the records after it.
+  const isUsualDoubt = loss.witness === 'backup' && proves !== null
+  return sumLostRecords(loss.partitions) > 0 || (loss.doubts.length > 0 && !isUsualDoubt)
+}
+
 /** Formats the events of one run. It keeps state, so each run needs its own instance. */
 export class Checklist {
   readonly headings: Headings
@@ -55,6 +70,8 @@ export class Checklist {
   readonly #routine = new Set<string>()
   /** The keys of the tasks that have already appeared on the screen. The result of such a task is always shown. */
   readonly #announced = new Set<string>()
+  /** The keys of the tasks whose change loses data. It may do so only for this target, or because a guard is forced. */
+  readonly #losing = new Set<string>()
   /** The most recent gate. If flags or a drill answer it, no question appears, so the checklist shows its text. */
   #gate: Gate | null = null
   /** The sentence with which the plan (the list of upcoming changes) describes each task, by the task's key. */
@@ -66,7 +83,7 @@ export class Checklist {
 
   constructor(options: ChecklistOptions) {
     this.#options = options
-    this.headings = new Headings(options.style)
+    this.headings = new Headings(options)
   }
 
   titleOf(key: string): string {
@@ -83,10 +100,15 @@ export class Checklist {
     return wrapText(text, this.#options.columns(), '      ')
   }
 
+  #follow(event: RunEvent): void {
+    this.headings.follow(event)
+    if (event.type === 'step.intent' && event.effect === 'lose-data') this.#losing.add(event.key)
+  }
+
   /** Returns the lines to print for an event, which may be none. Call it with every event, in order. */
   format(event: RunEvent): readonly string[] {
     const { style, verbose } = this.#options
-    this.headings.follow(event)
+    this.#follow(event)
     switch (event.type) {
       case 'run.started':
         return this.#formatHeader(event)
@@ -108,7 +130,11 @@ export class Checklist {
         return this.headings.take()
       case 'step.progress':
         // Progress without a step number comes from the hidden dry run that works out the plan. It needs no heading.
-        return event.number === undefined ? [] : this.headings.take()
+        return event.number === undefined || event.elapsedSeconds * 1000 < QUIET_WAIT_MS ? [] : this.headings.take()
+      case 'run.finished':
+        return this.headings.take()
+      case 'todo.foreseen':
+        return this.#belowHeadings(this.formatUrgentNeeds(event))
       case 'plan.made':
         for (const { key, sentence } of event.changes) {
           this.#announced.add(key)
@@ -118,7 +144,9 @@ export class Checklist {
       case 'evidence.kept':
         return verbose ? this.indent(`kept ${event.file}`) : []
       case 'note':
-        return event.routine && !verbose ? [] : this.formatItem(`${style.yellow('note:')} ${event.text}`)
+        return event.routine && !verbose
+          ? []
+          : this.#belowHeadings(this.formatItem(`${style.yellow('note:')} ${event.text}`))
       case 'page.begun':
         return verbose ? this.indent(formatPagingEvent(event)) : []
       case 'page.ended':
@@ -136,7 +164,7 @@ export class Checklist {
    * task, so this takes titles and descriptions from the other events.
    */
   formatJournalled(line: RunEvent): readonly string[] {
-    this.headings.follow(line)
+    this.#follow(line)
     if (line.type === 'step.intent' && (line.effect !== 'probe' || this.#options.verbose))
       return this.announce(line.key, this.formatItem(`${this.#options.style.busy} ${line.preview.sentence}`))
     if (line.type === 'gate.asked') return this.announce(line.key, this.formatItem(`? asks: ${line.gate.text[0]}`))
@@ -158,12 +186,12 @@ export class Checklist {
   /**
    * Formats what the operator must do before a restored topic is opened to clients. Each item is shown exactly once.
    */
-  formatUrgentNeeds({ followUps = [] }: RunEventOfType<'step.settled'>): readonly string[] {
-    const { warn, yellow } = this.#options.style
-    const texts = followUps.flatMap((each) => (each.when === 'before-opening' ? [formatFollowUp(each)] : []))
+  formatUrgentNeeds({ followUps }: StepFindings): readonly string[] {
+    const { style, columns } = this.#options
+    const texts = listUrgentNeeds(followUps).map((each) => formatFollowUp(each))
     const fresh = texts.filter((text) => !this.#shownNeeds.has(text))
     for (const text of fresh) this.#shownNeeds.add(text)
-    return fresh.flatMap((text) => this.formatItem(`${yellow(warn)} ${text}`))
+    return fresh.flatMap((text) => formatUrgentNeed(text, style, columns()))
   }
 
   formatRefusal({ guard, forced, because, protects }: RunEventOfType<'guard.refused'>): readonly string[] {
@@ -255,7 +283,8 @@ export class Checklist {
 
     // A task that only reads may have found something bad, so its result gets a bullet instead of a tick.
     const isFinding = !verbose && effect === 'read' && proves === null
-    const mark = isFinding ? style.bullet : style.green(style.ok)
+    const usualMark = isFinding ? style.bullet : style.green(style.ok)
+    const mark = reportsLoss(event) || this.#losing.has(key) ? style.yellow(style.warn) : usualMark
     const isTimed = verbose || (seconds >= MIN_SHOWN_SECONDS && (brief === undefined || !isHarmlessEffect(effect)))
     const time = isTimed ? ` ${style.dim(`(${formatDurationSeconds(seconds)})`)}` : ''
     // Show at once what the operator must do for the clients, because it cannot wait until the run ends.

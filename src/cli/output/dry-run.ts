@@ -37,49 +37,53 @@ class DryRunSteps {
   #hasAnnouncedAssumption = false
   /** The current task. `isListed` says whether a line has been printed for it. */
   #task = { effect: '', isListed: false, preview: null as RunEventOfType<'step.preview'> | null }
-  /** The current numbered step: whether it has a line yet, and whether one of its tasks could not be evaluated. */
-  #step = { number: 0, isListed: true, isUnevaluated: false }
+  #stepNumber = 0
+  /** What to say of each numbered step if none of its tasks gets a line. */
+  readonly #remarks = new Map<number, string>()
   /**
    * The number of tasks that could not be evaluated and got no line, because they need the result of an earlier change.
    */
   unevaluated = 0
 
-  constructor(terminal: Terminal, style: TextStyle, checklist: Checklist, assumesFailure: boolean) {
+  constructor(terminal: Terminal, style: TextStyle, assumesFailure: boolean) {
     this.#terminal = terminal
     this.#style = style
-    this.#checklist = checklist
+    this.#checklist = new Checklist({
+      columns: () => terminal.columns,
+      style,
+      verbose: terminal.verbose,
+      asks: false,
+      describeQuietStep: (number) => this.#remarks.get(number) ?? this.#describeNoChange(),
+    })
     this.#assumesFailure = assumesFailure
   }
 
   format(event: RunEvent): readonly string[] {
-    const skippedSteps = 'number' in event && event.number !== undefined ? this.#passStepsBefore(event.number) : []
-    if (!('key' in event)) return [...skippedSteps, ...this.#checklist.format(event)]
+    if ('number' in event && event.number !== undefined) this.#passStepsBefore(event.number)
+    if (!('key' in event)) return this.#checklist.format(event)
     if (event.type === 'step.started') this.#checklist.format(event)
-    return [...skippedSteps, ...this.#list(event.key, this.#formatTask(event))]
+    return this.#list(event.key, this.#formatTask(event))
   }
 
   /** Returns the remaining lines. Call it after the last event. */
-  finish(): readonly string[] {
-    return this.#passStepsBefore(this.#step.number + 1)
+  finish(hasReachedEnd: boolean): readonly string[] {
+    const { headings } = this.#checklist
+    if (hasReachedEnd) headings.enter(Number.POSITIVE_INFINITY)
+    return this.#stepNumber === 0 ? [] : headings.take()
   }
 
-  /**
-   * Advances to step `number`. Each step on the way that had nothing to show gets a line, because a dry run lists all
-   * steps.
-   */
-  #passStepsBefore(number: number): readonly string[] {
-    const lines: string[] = []
-    while (this.#step.number < number) {
-      const { number: passed, isListed, isUnevaluated } = this.#step
-      if (!isListed) {
-        const text = isUnevaluated ? 'not evaluated' : `no change${this.#isProjected ? ' expected' : ''}`
-        this.#checklist.headings.enter(passed)
-        const { headings } = this.#checklist
-        lines.push(...headings.take(), headings.formatByHand(passed) ?? `  ${this.#style.none} ${text}`)
-      }
-      this.#step = { number: passed + 1, isListed: false, isUnevaluated: false }
-    }
-    return lines
+  /** Formats what the operator would have to do first. It belongs above the plan, and to no step. */
+  formatNeeds(event: RunEventOfType<'todo.foreseen'>): readonly string[] {
+    return this.#checklist.formatUrgentNeeds(event)
+  }
+
+  #describeNoChange(): string {
+    return this.#isProjected ? 'no change expected' : 'no change'
+  }
+
+  #passStepsBefore(number: number): void {
+    for (; this.#stepNumber < number; this.#stepNumber += 1)
+      if (!this.#remarks.has(this.#stepNumber)) this.#remarks.set(this.#stepNumber, this.#describeNoChange())
   }
 
   /** Returns the lines of a task below any headings that are due. Before the first prediction, it adds `ASSUMPTION`. */
@@ -89,7 +93,6 @@ class DryRunSteps {
     const isFirstAssumption = preview?.projected === true && !this.#hasAnnouncedAssumption
     this.#hasAnnouncedAssumption ||= isFirstAssumption
     this.#task.isListed = true
-    this.#step.isListed = true
 
     const hasTitle = !isListed && (this.#terminal.verbose || isOwnStepKey(key))
     return [
@@ -146,7 +149,7 @@ class DryRunSteps {
       case 'step.failed':
         return [
           ...this.#formatLine(key, `${red(bad)} ${event.kind}: ${shortenRefusal(event.why)}`),
-          ...(event.hint === null ? [] : this.#checklist.indent(`next: ${event.hint}`)),
+          ...(event.hint === null ? [] : this.#checklist.indent(`hint: ${event.hint}`)),
         ]
       default:
         return []
@@ -186,7 +189,7 @@ class DryRunSteps {
     const { preview } = this.#task
     // Without a preview, the task could not even work out what it would do.
     if (preview === null) {
-      this.#step.isUnevaluated = true
+      this.#remarks.set(this.#stepNumber, 'not evaluated')
       if (verbose) return this.#formatLine(key, `NOT EVALUATED: ${why}`)
       this.unevaluated += 1
       return []
@@ -223,22 +226,28 @@ class DryRunSteps {
 
 /** Returns the renderer that prints a dry run. `assumesFailure` is true with --assume-failure. */
 export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assumesFailure = false): RunRenderer => {
-  const checklist = new Checklist({ columns: () => terminal.columns, style, verbose: terminal.verbose, asks: false })
-  const steps = new DryRunSteps(terminal, style, checklist, assumesFailure)
+  const steps = new DryRunSteps(terminal, style, assumesFailure)
+  const needs: string[] = []
+  let hasReachedEnd = false
   const gates = new Map<string, AskedGate>()
   let buffered: (readonly string[])[] = []
   let activity: string | null = null
   const live = terminal.live ? openLiveLine(terminal, () => activity && `${style.busy} ${activity}`) : null
 
+  const printNeeds = (): void => {
+    if (needs.length > 0) printLines(terminal, ['', style.bold('Before a real run:'), ...needs.splice(0)])
+  }
   const printSteps = (): void => {
-    const lines = [...buffered, steps.finish()].flat()
+    const lines = [...buffered, steps.finish(hasReachedEnd)].flat()
     buffered = []
+    printNeeds()
     if (lines.length > 0) printLines(terminal, ['', ...lines])
   }
   const printPlan = (event: RunEventOfType<'plan.made'>): void => {
     const changes = event.changes.flatMap((change) =>
       compact([gates.get(change.key)]).map((gate) => ({ ...change, gate })),
     )
+    printNeeds()
     printLines(terminal, ['', ...formatPlan({ terminal, style }, { ...event, changes, revision: 1 }).lines])
   }
 
@@ -254,10 +263,12 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     if (event.type === 'step.progress') activity = event.detail
     if (event.type === 'step.withheld' && event.gate !== null) gates.set(event.key, event.gate)
 
-    if (event.type === 'run.started') printLines(terminal, checklist.format(event))
+    if (event.type === 'run.started') printLines(terminal, steps.format(event))
+    else if (event.type === 'todo.foreseen') needs.push(...steps.formatNeeds(event))
     else if (event.type === 'plan.made') printPlan(event)
     else if (event.type !== 'run.finished') buffered.push(steps.format(event))
     else {
+      hasReachedEnd = event.exitCode === 0
       close()
       const later = plural(steps.unevaluated, 'later task')
       if (steps.unevaluated > 0)

@@ -1,19 +1,47 @@
 // Tracks the headings in the output of a recovery: `[3/7] Start the broker` for each numbered step, and a line that
 // says which branch the run has taken where it had a choice.
 //
-// A heading is printed only once its step has something to show, so a step with nothing to do has none. Journals of
-// older releases have no numbered steps. They get the titles of their phases instead.
+// A heading is printed once its step has something to show. Neighbouring steps without news share one line, so that no
+// number is skipped. Journals of older releases have no numbered steps. They get the titles of their phases instead.
 import type { RunEvent } from '../../engine/events.ts'
 import type { RunEventOfType } from './run-messages.ts'
-import type { TextStyle } from './text.ts'
+import { clipText, type TextStyle } from './text.ts'
 
 /** Formats the number of a step as `[3/7]`. */
 export const formatStepNumber = (number: number, total: number): string => `[${number}/${total}]`
 
+type Outline = NonNullable<RunEventOfType<'run.started'>['outline']>
+
+export interface HeadingOptions {
+  readonly style: TextStyle
+  readonly columns: () => number
+  /** Says what became of a step that has shown nothing. */
+  readonly describeQuietStep?: (number: number) => string
+}
+
+const MAX_SHARED_LINE_COLUMNS = 110
+
+/** Formats neighbouring steps as one line, such as `[3-4/7] Stop the broker; Check its disks: no news`. */
+const formatQuietSteps = (
+  steps: Outline,
+  total: number,
+  remark: string,
+  { style, columns }: HeadingOptions,
+): string => {
+  const numbers = `[${steps[0]?.number}${steps.length > 1 ? `-${steps.at(-1)?.number}` : ''}/${total}]`
+  const room = Math.min(columns(), MAX_SHARED_LINE_COLUMNS) - `${numbers} : ${remark}`.length
+  const titles = steps.map(({ title }) => title)
+  const lists = titles.map(
+    (_, hidden) => `${titles.slice(0, titles.length - hidden).join('; ')}${hidden === 0 ? '' : `, and ${hidden} more`}`,
+  )
+  const list = lists.find(({ length }) => length <= room) ?? clipText(titles.join('; '), room, style.busy)
+  return style.dim(`${numbers} ${list}: ${remark}`)
+}
+
 /** Follows the events of a run, and hands out each heading once, when `take` is called. */
 export class Headings {
-  readonly #style: TextStyle
-  #outline: NonNullable<RunEventOfType<'run.started'>['outline']> = []
+  readonly #options: HeadingOptions
+  #outline: Outline = []
   /** The number of the step that the run is in. `#shown` is that of the last heading that was printed. */
   #current: number | null = null
   #shown: number | null = null
@@ -21,8 +49,8 @@ export class Headings {
   #phase: readonly string[] = []
   #choice: readonly string[] = []
 
-  constructor(style: TextStyle) {
-    this.#style = style
+  constructor(options: HeadingOptions) {
+    this.#options = options
   }
 
   /** The numbered step that the run is in, or null if it has none or has not reached the first. */
@@ -39,10 +67,15 @@ export class Headings {
       this.#shown = null
     }
     if (event.type === 'phase.started') {
-      this.#phase = this.#outline.length === 0 ? ['', this.#style.bold(event.title)] : []
+      this.#phase = this.#outline.length === 0 ? ['', this.#options.style.bold(event.title)] : []
       this.#choice = []
     }
     if ('number' in event && event.number !== undefined) this.enter(event.number)
+    // A run that has reached its end has passed all steps, also those for which it had no task.
+    if (event.type === 'run.finished') {
+      this.#phase = []
+      if (this.#current !== null) this.enter(event.stoppedAt?.number ?? this.#outline.length + 1)
+    }
   }
 
   enter(number: number): void {
@@ -55,24 +88,29 @@ export class Headings {
     this.#choice = lines
   }
 
-  /** Returns the line for a step that only people can do, and null for any other step. */
-  formatByHand(number: number): string | null {
-    const isByHand = this.#outline.some((step) => step.number === number && step.byHand)
-    return isByHand ? `  ${this.#style.yellow('!')} do this by hand: kdr cannot do it for you` : null
+  /** Formats the steps that the run has passed since the last heading. One that people must do gets a reminder. */
+  #formatPassedSteps(): readonly string[] {
+    const { style, describeQuietStep = () => 'no news' } = this.#options
+    const passed = this.#outline.filter(({ number }) => number > (this.#shown ?? 0) && number < (this.#current ?? 0))
+    const remarks = passed.map(({ number, byHand }) => (byHand ? null : describeQuietStep(number)))
+    return passed.flatMap((step, at) => {
+      const remark = remarks[at] ?? null
+      if (step.byHand)
+        return [this.#formatHeading(step), `  ${style.yellow(style.warn)} do this by hand: kdr cannot do it for you`]
+      if (remark === null || remark === remarks[at + 1]) return []
+      const first = remarks.slice(0, at).findLastIndex((each) => each !== remark) + 1
+      return formatQuietSteps(passed.slice(first, at + 1), this.#outline.length, remark, this.#options)
+    })
   }
 
-  /**
-   * Returns the headings that are not on the screen yet, and marks them as shown. If the run has passed a step that
-   * people must do by hand, that step is included with a reminder.
-   */
+  #formatHeading({ number, title }: Outline[number]): string {
+    return this.#options.style.bold(`${formatStepNumber(number, this.#outline.length)} ${title}`)
+  }
+
+  /** Returns the headings that are not on the screen yet, and marks them as shown. */
   take(): readonly string[] {
-    const [shown, current] = [this.#shown ?? 0, this.#current ?? 0]
-    const steps = this.#outline.flatMap(({ number, title }) => {
-      const heading = this.#style.bold(`${formatStepNumber(number, this.#outline.length)} ${title}`)
-      if (number === current && number !== shown) return [heading]
-      const byHand = number > shown && number < current ? this.formatByHand(number) : null
-      return byHand === null ? [] : [heading, byHand]
-    })
+    const begun = this.#outline.filter(({ number }) => number === this.#current && number !== this.#shown)
+    const steps = [...this.#formatPassedSteps(), ...begun.map((step) => this.#formatHeading(step))]
 
     const lines = [...this.#phase, ...steps, ...this.#choice]
     this.#shown = this.#current

@@ -17,7 +17,7 @@ import { clipText, formatThousands, measureColumns, type TextStyle } from './tex
 const LOOKING = 'looking at the cluster'
 
 /** Formats a duration briefly: in whole seconds, and from 10 min on in whole minutes. */
-const formatRoughDuration = (length: Millis): string => {
+export const formatRoughDuration = (length: Millis): string => {
   const unit = length < minutes(10) ? seconds(1) : minutes(1)
   return length < unit ? '0 s' : formatDuration(Math.floor(length / unit) * unit)
 }
@@ -26,7 +26,7 @@ const formatRoughDuration = (length: Millis): string => {
  * Formats progress with the count first, because the end of the line may be cut off. A `detail` that already begins
  * with the count is returned unchanged.
  */
-const formatProgress = ({ detail, done, total, unit }: RunEventOfType<'step.progress'>): string => {
+export const formatProgress = ({ detail, done, total, unit }: RunEventOfType<'step.progress'>): string => {
   if (done === null || total === null || detail.startsWith(`${done} of ${total} `)) return detail
   const count = compact([`${formatThousands(done)} of ${formatThousands(total)}`, unit]).join(' ')
   return detail === '' ? count : `${count}, ${detail}`
@@ -115,8 +115,8 @@ export class LiveStatus {
     if (endsAt !== null && endsAt - now >= seconds(1)) return `about ${formatRoughDuration(endsAt - now)} left`
     if (this.#isProved) return null
     const left = this.#rtoEndsAt - now
-    if (left < 0) return 'RTO missed'
+    if (left < 0) return 'target missed'
     // Round down to whole minutes, except in the last minute.
-    return `RTO ${formatRoughDuration(left < minutes(1) ? left : left - (left % minutes(1)))} left`
+    return `${formatRoughDuration(left < minutes(1) ? left : left - (left % minutes(1)))} to target`
   }
 }

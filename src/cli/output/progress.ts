@@ -11,8 +11,11 @@ import type { Terminal } from '../terminal.ts'
 import { clipText, formatThousands, printWrapped, type TextStyle } from './text.ts'
 
 const BUSY_DELAY_MS: Millis = 1000
+/** A shorter wait leaves no line. */
+export const QUIET_WAIT_MS: Millis = 5000
+export const LOG_INTERVAL_MS: Millis = 15_000
 
-/** A busy line shows what kdr is doing when a command that usually answers at once takes longer than 1 s. */
+/** A busy line shows what kdr is doing when a command that usually answers at once takes longer. */
 export interface BusyLine {
   update(doing: string): void
   close(): void
@@ -41,7 +44,7 @@ export const openLiveLine = (terminal: Terminal, text: () => string | null): Pin
   }
 }
 
-/** Opens a line that shows what kdr is doing, but only once the work has taken longer than 1 s. */
+/** Opens a line that shows what kdr is doing, but only once the work has taken 1 s, or 5 s without a terminal. */
 export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => {
   if (terminal.quiet) return { update: () => {}, close: () => {} }
   let doing = ''
@@ -56,16 +59,17 @@ export const openBusyLine = (terminal: Terminal, style: TextStyle): BusyLine => 
     else line.refresh()
   }
 
-  const timer = setTimeout(() => {
+  const onDue = (): void => {
     isDelayOver = true
     show()
-  }, BUSY_DELAY_MS)
-  timer.unref()
+    if (line === null) timer = setTimeout(onDue, LOG_INTERVAL_MS).unref()
+  }
+  let timer = setTimeout(onDue, line === null ? QUIET_WAIT_MS : BUSY_DELAY_MS).unref()
 
   return {
     update: (text) => {
       doing = text
-      if (isDelayOver) show()
+      if (isDelayOver) line?.refresh()
     },
     close: () => {
       clearTimeout(timer)
@@ -90,7 +94,6 @@ export interface TransferLine extends Pick<StatusLine, 'note' | 'close'> {
   update(progress: TransferProgress): void
 }
 
-const STATUS_INTERVAL_MS: Millis = 15_000
 /** The least progress and time from which kdr estimates the time left. An earlier estimate would be a guess. */
 const MIN_FOR_ESTIMATE = { share: 0.02, elapsed: 3000 } as const
 
@@ -135,7 +138,7 @@ export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () =>
     const timer = setInterval(() => {
       const line = text()
       if (line !== null) print(line)
-    }, STATUS_INTERVAL_MS)
+    }, LOG_INTERVAL_MS)
     timer.unref()
     return { changed: () => {}, note: print, close: () => clearInterval(timer) }
   }

@@ -4,6 +4,7 @@
 import { compact, unique } from '../../collections.ts'
 import type { Gate } from '../../engine/events.ts'
 import type { ChangePlan, PlannedChange } from '../../engine/interaction.ts'
+import { formatFollowUp } from '../../model/verdict.ts'
 import { plural } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { clipText, measureColumns, type TextStyle, wrapText } from './text.ts'
@@ -116,6 +117,10 @@ const foldLines = (layout: QuestionLayout, lines: readonly string[], rows: numbe
   return [...lines.slice(0, rows - 1 - tail), hidden, ...lines.slice(-tail)]
 }
 
+/** Formats something that the operator must do before the run goes on. */
+export const formatUrgentNeed = (text: string, { yellow, warn }: TextStyle, columns: number): readonly string[] =>
+  wrapText(`${yellow(warn)} ${text}`, columns, '  ', '      ')
+
 export interface GateScreen {
   readonly gate: Gate
   readonly plan: ChangePlan | undefined
@@ -135,7 +140,12 @@ export const formatGateScreen = (
   const unshortened = formatChange(layout, gate)
   // The change gets the rows that the shortest plan leaves, and the plan then gets the rows that the change leaves.
   const change = foldLines(layout, unshortened, Math.max(MIN_CHANGE_ROWS, room - listPlan(MIN_PLAN_ROWS).lines.length))
-  const { lines, listed } = listPlan(room - change.length)
+  // What the operator must do first stands above the first plan, which should not push it off the screen.
+  const needs = (plan?.revision === 1 ? (plan.needs ?? []) : []).flatMap((need) =>
+    formatUrgentNeed(formatFollowUp(need), layout.style, layout.terminal.columns),
+  )
+  const planRows = room - change.length
+  const { lines, listed } = listPlan(Math.max(planRows - needs.length, Math.min(planRows, MIN_PLAN_ROWS)))
   return { lines: [...lines, ...change, ...hint], listed, isFolded: change !== unshortened }
 }
 

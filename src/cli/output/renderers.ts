@@ -4,13 +4,13 @@
 // A terminal and a log get the same lines (see checklist.ts), and differ only in how they show progress. Renderers need
 // not know whether a question is waiting, because screen.ts keeps the question below all other output.
 import type { EventSink, RunEvent } from '../../engine/events.ts'
-import type { Instant, Millis } from '../../units.ts'
+import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { Checklist } from './checklist.ts'
 import { LiveStatus } from './live-status.ts'
 import { openLiveLine } from './progress.ts'
-import { formatRtoClock, formatStepProgress, type RunEventOfType } from './run-messages.ts'
-import { clipText, type TextStyle } from './text.ts'
+import type { TextStyle } from './text.ts'
+import { formatWait, WaitLog } from './wait-log.ts'
 
 export interface RunRenderer {
   readonly sink: EventSink
@@ -64,8 +64,7 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
 /** The width for wrapping in a log. It is so large that lines are never wrapped, which keeps them easy to grep. */
 const LOG_LINE_COLUMNS = 10_000
 
-const LOG_PROGRESS_INTERVAL_MS: Millis = 10_000
-const MAX_ACTIVITY_COLUMNS = 100
+const WAIT_CHECK_INTERVAL_MS: Millis = 1000
 
 /** The events that --quiet keeps. The start of a task prints nothing, but supplies the title for its failure. */
 const QUIET_EVENTS: ReadonlySet<RunEvent['type']> = new Set(['step.started', 'guard.refused', 'step.failed'])
@@ -74,44 +73,42 @@ const QUIET_EVENTS: ReadonlySet<RunEvent['type']> = new Set(['step.started', 'gu
  * Returns the renderer for output without a terminal. It prints a line with the time whenever a task's state changes,
  * and a heartbeat during long waits. With `--quiet`, it prints only failures and forced checks.
  */
-export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = false): RunRenderer => {
+export const createLogRenderer = (
+  terminal: Terminal,
+  style: TextStyle,
+  { asks = false, now = Date.now }: Partial<Omit<LiveRendererOptions, 'style'>> = {},
+): RunRenderer => {
   const { quiet, verbose } = terminal
   const checklist = new Checklist({ columns: () => LOG_LINE_COLUMNS, style, verbose, asks })
-  let started: { readonly at: number; readonly target: number } | null = null
-  let lastProgress: { readonly key: string; readonly at: number } | null = null
+  const waits = new WaitLog()
 
-  /**
-   * Whether to skip this progress event. Counts and quoted log lines change with every poll, so they are printed only
-   * every 10 s.
-   */
-  const shouldSkipProgress = ({ key, at, done, activity }: RunEventOfType<'step.progress'>): boolean => {
-    const now = Date.parse(at)
-    if ((done !== null || activity) && lastProgress?.key === key && now - lastProgress.at < LOG_PROGRESS_INTERVAL_MS)
-      return true
-    lastProgress = { key, at: now }
-    return false
+  const print = (at: string, lines: readonly string[]): void => {
+    for (const text of lines) if (text !== '') terminal.err(`${at.slice(11, 19)} ${text}`)
   }
+
+  const printWait = (at: Instant): void => {
+    const wait = waits.take(at)
+    if (wait === null) return
+    const { key, number } = wait.progress
+    const lines = [`  ${style.busy} ${formatWait(wait, checklist.titleOf(key), { ellipsis: style.busy, verbose })}`]
+    print(formatInstant(at), number === undefined ? lines : checklist.announce(key, lines))
+  }
+  // Some tasks report a wait only once, when it begins.
+  const timer = setInterval(() => printWait(now()), WAIT_CHECK_INTERVAL_MS).unref()
 
   /** Returns the lines that only a log gets, because a terminal shows the same in its status line or question. */
   const formatLogOnly = (event: RunEvent): readonly string[] => {
-    if (event.type === 'step.progress' && !shouldSkipProgress(event)) {
-      const clock = started === null ? '' : ` (${formatRtoClock(Date.parse(event.at) - started.at, started.target)})`
-      const detail = event.activity ? clipText(event.detail, MAX_ACTIVITY_COLUMNS, style.busy) : event.detail
-      const text = `  ${style.busy} ${checklist.titleOf(event.key)}: ${formatStepProgress({ ...event, detail })}${clock}`
-      return checklist.announce(event.key, [text])
-    }
     // Log each change before it begins. If kdr is killed, the log then shows what was under way.
     if (event.type === 'step.intent' && event.effect !== 'probe') return [`  ${style.busy} ${event.preview.sentence}`]
     // Log the hint of a failure here too. The run's ending repeats it, but on stdout, which may go to another file.
-    return event.type === 'step.failed' && event.hint !== null && !asks ? checklist.indent(`next: ${event.hint}`) : []
+    return event.type === 'step.failed' && event.hint !== null && !asks ? checklist.indent(`hint: ${event.hint}`) : []
   }
 
   const sink = (event: RunEvent): void => {
-    if (event.type === 'run.started') started = { at: Date.parse(event.at), target: event.rtoTargetSeconds }
     if (quiet && !QUIET_EVENTS.has(event.type)) return
-    const time = event.at.slice(11, 19)
-    for (const text of [...checklist.format(event), ...formatLogOnly(event)])
-      if (text !== '') terminal.err(`${time} ${text}`)
+    waits.follow(event)
+    print(event.at, [...checklist.format(event), ...formatLogOnly(event)])
+    if (event.type === 'step.progress') printWait(Date.parse(event.at))
   }
 
   const note = (text: string): void => {
@@ -119,5 +116,5 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
     if (!quiet) terminal.err(`         ${text}`)
   }
 
-  return { sink, note, close: () => {} }
+  return { sink, note, close: () => clearInterval(timer) }
 }

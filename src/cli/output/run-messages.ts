@@ -15,6 +15,7 @@ import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
 import { type FollowUp, formatFollowUp, isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
+  capitalizeSentence,
   describePageDelivery,
   type FinishedRun,
   getRunKind,
@@ -23,9 +24,10 @@ import {
   hasVerifiedRecovery,
   isResolvePage,
   type RunKind,
+  secondsBetween,
 } from '../../report/journal-summary.ts'
 import { formatStepPosition } from '../../report/numbered-steps.ts'
-import { formatDuration, type Millis, plural } from '../../units.ts'
+import { formatDuration, plural } from '../../units.ts'
 import { type AdviceLayout, formatNext } from './next.ts'
 import { joinWithLimit, wrapText } from './text.ts'
 
@@ -63,22 +65,15 @@ const getOutcomeLabel = (outcome: PlainWord<JournalOutcome>): string =>
 
 export const formatDurationSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
-/** Formats the time against its target, as in `RTO 42 s of 10 min`. Once the target is exceeded, it adds `OVER`. */
-export const formatRtoClock = (elapsed: Millis, targetSeconds: number): string => {
-  const over = elapsed > targetSeconds * 1000 ? ', OVER' : ''
-  return `RTO ${formatDuration(elapsed)} of ${formatDurationSeconds(targetSeconds)}${over}`
-}
-
-/** Formats a mark such as `RTO 2 h of 4 h: 50 % used`, with the loss that is known at that time. */
+/** Formats a mark such as `RTO 4 h: 50 % used`, with the loss that is known at that time. */
 export const formatRtoUsage = ({
   percent,
-  elapsedSeconds,
   rtoTargetSeconds,
   rpoSeconds,
   rpoTargetSeconds,
 }: RunEventOfType<'rto.used'>): string => {
   const usage = percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run continues'
-  const clock = `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ${usage}`
+  const clock = `RTO ${formatDurationSeconds(rtoTargetSeconds)}: ${usage}`
   if (rpoSeconds === null || rpoSeconds === 0) return clock
   return `${clock}; loss: ${formatLostPeriod(rpoSeconds)}${formatRpoVerdict(rpoSeconds, rpoTargetSeconds, false)}`
 }
@@ -214,29 +209,35 @@ const formatRpoVerdict = (lost: number, target: number | null, isMet: boolean): 
   return isMet ? `${rpo}: target met` : rpo
 }
 
+/** The ending explains its time if the run has lasted this much longer. */
+const MIN_UNCOUNTED_SECONDS = 5
+
+/** Says how long the incident has lasted, if earlier runs have tried to repair the same failure. */
+const formatIncidentTime = (
+  { verdict, rtoSeconds }: FinishedRun,
+  started: RunEventOfType<'run.started'>,
+): string | null => {
+  const earlierSeconds = secondsBetween(verdict.incident?.startedAt ?? started.at, started.at)
+  if (rtoSeconds === null || !(earlierSeconds > 0)) return null
+  const total = earlierSeconds + rtoSeconds
+  return `Incident: ${formatDurationSeconds(total)} since its first run${total > started.rtoTargetSeconds ? ': TARGET MISSED' : ''}`
+}
+
 /** Formats the line `Time:`. Only a verified recovery meets or misses its target; other runs show the time so far. */
-const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string | null => {
+const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.started'>): readonly string[] => {
   const { rtoSeconds } = finished
   const rto = `RTO ${formatDurationSeconds(started.rtoTargetSeconds)}`
-  if (rtoSeconds === null || !hasVerifiedRecovery(finished)) {
-    const elapsed = Date.parse(finished.at) - Date.parse(started.at)
-    return Number.isNaN(elapsed) ? null : `Time: ${formatDuration(elapsed)} so far; ${rto}`
-  }
+  const elapsed = Date.parse(finished.at) - Date.parse(started.at)
+  if (rtoSeconds === null || !hasVerifiedRecovery(finished))
+    return Number.isNaN(elapsed) ? [] : [`Time: ${formatDuration(elapsed)} so far; ${rto}`]
+
   const verdict = finished.verdict.missedTargets.includes('rto') ? 'TARGET MISSED' : 'target met'
-
-  // If earlier runs have tried to repair the same failure (the incident), also show the time since the first of them.
-  const earlierSeconds = (Date.parse(started.at) - Date.parse(finished.verdict.incident?.startedAt ?? '')) / 1000
-  if (earlierSeconds > 0) {
-    const total = earlierSeconds + rtoSeconds
-    const isLate = total > started.rtoTargetSeconds && rtoSeconds <= started.rtoTargetSeconds
-    return (
-      `Time: ${formatDurationSeconds(total)} since the first run of the incident, ${formatDurationSeconds(rtoSeconds)} ` +
-      `in this run; ${rto}: ${isLate ? 'met by this run, but MISSED by the incident' : verdict}`
-    )
-  }
-
+  const scope = elapsed / 1000 - rtoSeconds >= MIN_UNCOUNTED_SECONDS ? ' (counted until the checks passed)' : ''
   const past = formatPastRtos(started.pastRunsSeconds)
-  return `Time: ${formatDurationSeconds(rtoSeconds)}; ${rto}: ${verdict}${past === null ? '' : ` (${past})`}`
+  return compact([
+    `Time: ${formatDurationSeconds(rtoSeconds)}; ${rto}: ${verdict}${scope}`,
+    formatIncidentTime(finished, started) ?? (past && capitalizeSentence(past)),
+  ])
 }
 
 /** Describes the lost data for the line `Loss:`, with its comparison to the RPO. */
@@ -325,7 +326,7 @@ const formatRunResult = (
         extent !== 'all' && `${extent === 'sample' ? 'Checked in a sample' : 'Not checked'}: ${what}`,
     ),
     formatStoppedStep(finished, kind),
-    isMeasured && formatTimeResult(finished, started),
+    ...(isMeasured ? formatTimeResult(finished, started) : []),
     (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
       started !== null &&
       `Loss: ${describeLoss(finished, started)}`,
@@ -381,14 +382,3 @@ export const formatRunEnding = (
  */
 export const formatGateSummary = (gate: Gate): string =>
   `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.challenge}"`}; unattended: ${gate.flags.join(' ')}`
-
-export const formatStepProgress = (event: RunEventOfType<'step.progress'>): string => {
-  const parts = [event.detail]
-  if (event.done !== null && event.total !== null)
-    parts.push(`${event.done}/${event.total}${event.unit === null ? '' : ` ${event.unit}`}`)
-  if (event.remainingSeconds !== null) parts.push(`about ${formatDurationSeconds(event.remainingSeconds)} left`)
-  parts.push(
-    `${formatDurationSeconds(event.elapsedSeconds)}, gives up at ${formatDurationSeconds(event.deadlineSeconds)}`,
-  )
-  return parts.filter((part) => part !== '').join(', ')
-}

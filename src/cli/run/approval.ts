@@ -303,7 +303,7 @@ const askFailureChoice = async (
     const choices = failure.choices.map((value) => ({ value, name: labels[value], short: value }))
     const question = { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' } as const
     const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal, () =>
-      failure.hint === null ? [] : prompt.wrap(`next: ${failure.hint}`),
+      failure.hint === null ? [] : prompt.wrap(`hint: ${failure.hint}`),
     )
     if (choice === null) return { choice: 'stop' }
     if (choice !== 'skip') return { choice }

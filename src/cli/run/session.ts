@@ -111,7 +111,7 @@ const selectRenderer = (
       : SILENT_RENDERER
   if (terminal.live && !terminal.quiet)
     return createLiveRenderer(terminal, { style, now: () => clock.now(), asks: canAskOperator(invocation) })
-  return createLogRenderer(terminal, style, canAskOperator(invocation))
+  return createLogRenderer(terminal, style, { now: () => clock.now(), asks: canAskOperator(invocation) })
 }
 
 /**
@@ -120,7 +120,7 @@ const selectRenderer = (
  */
 const selectPromptRenderer = (invocation: SessionInvocation, style: TextStyle): RunRenderer =>
   canAskOperator(invocation) && invocation.terminal.format === 'ndjson'
-    ? createLogRenderer(invocation.terminal, style, true)
+    ? createLogRenderer(invocation.terminal, style, { asks: true })
     : SILENT_RENDERER
 
 const toRunOutcome = (result: RunResult) => ({
@@ -232,7 +232,11 @@ export const openRunSession = async (
   }
 
   const getRun = () => started?.run ?? null
-  return { localState, style, events, observe, ownSteps, getRun, finish, recall, close: () => renderer.close() }
+  const close = (): void => {
+    renderer.close()
+    promptRenderer.close()
+  }
+  return { localState, style, events, observe, ownSteps, getRun, finish, recall, close }
 }
 
 /** Builds the read-only dependencies of a run. A dry run gets nothing else. */

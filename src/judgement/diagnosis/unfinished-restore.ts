@@ -39,7 +39,8 @@ export const describeUnfinishedRestore = ({ loadingTopics, fencedTopics, fencedG
   const loading = countAndName(loadingTopics, 'topic')
   const fenced = compact([countAndName(fencedTopics, 'topic'), countAndName(fencedGroups, 'group')]).join(' and ')
   const signs = compact([
-    loading && `${loading} may lack records, and ${loadingTopics.length === 1 ? 'is' : 'are'} still in load mode`,
+    loading &&
+      `${loading} may lack records, and still ${loadingTopics.length === 1 ? 'has' : 'have'} the restore's temporary settings`,
     fenced !== '' && `its DENY ACLs keep clients out of ${fenced}`,
   ])
   return `a restore has not finished: ${signs.join('; ')}`

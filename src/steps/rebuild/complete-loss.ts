@@ -24,7 +24,16 @@ import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatInstant, hours, type Instant, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import {
+  formatDuration,
+  formatInstant,
+  hours,
+  type Instant,
+  minutes,
+  parseInstant,
+  plural,
+  seconds,
+} from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
@@ -362,9 +371,9 @@ const isDatedAhead = (window: AcceptedLossWindow): boolean => computeWindowLengt
 const describeWrongDate = ({ from, to }: AcceptedLossWindow, backup: string): string =>
   `${backup} is dated ${from}, but the cluster was lost before ${to}: one of the clocks is wrong`
 
-/** Formats the period in whole minutes, rounded up. The operator types the same figure that the question shows. */
+/** Formats the period as the ending of the run does. The operator types this figure. */
 const formatWindowLength = (window: AcceptedLossWindow): string =>
-  isDatedAhead(window) ? 'unknown' : `${Math.ceil(computeWindowLength(window) / minutes(1))} min`
+  isDatedAhead(window) ? 'unknown' : formatDuration(computeWindowLength(window))
 
 const summarizeWindowLoss = (window: AcceptedLossWindow, emptied: readonly string[]): string => {
   const period = isDatedAhead(window)

@@ -93,7 +93,7 @@ const appendMerge = async (world: WriteWorld, compare: SchemaComparer, savedWins
 type AppendReceipt = Awaited<ReturnType<typeof appendMerge>>
 
 const describeAppended = ({ versions, nextId }: AppendReceipt): string =>
-  `${plural(versions, 'version')} appended${nextId === null ? '' : `; new schemas get ids from ${nextId} on`}`
+  `${plural(versions, 'version')} restored${nextId === null ? '' : `; new schemas get ids from ${nextId} on`}`
 
 const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaReplaySpec, compare: SchemaComparer) =>
   perform<{ topic: string; records: number; changes: readonly string[] }, AppendReceipt>({
@@ -118,7 +118,7 @@ const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaRepla
       return { target: { topic, records: records.length, changes } }
     },
     preview: ({ topic, records, changes }) => ({
-      sentence: `append ${plural(records, 'record')} to ${topic}`,
+      sentence: `restore the registry's missing data (${plural(records, 'record')} in topic ${topic})`,
       changes,
     }),
     act: (world, _, signal) => appendMerge(world, compare, false, signal),

@@ -62,13 +62,14 @@ const formatPeriod = (from: string, until: string | null): string =>
 const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: RefusalPeriod): string => {
   const sinceStart = formatPeriod(startedAt, until)
   if (!mayAllowEveryone) {
-    const cause = fencedAt === null ? 'until its ACLs were back' : 'first for lack of ACLs, then by the fence'
+    const cause =
+      fencedAt === null ? 'until its ACLs were back' : 'first for lack of ACLs, then by the DENY ACLs of the restore'
     return `The new cluster refused clients ${sinceStart}, ${cause}`
   }
   const unlessAllowed = 'If allow.everyone.if.no.acl.found is false, the new cluster refused'
   return fencedAt === null
     ? `${unlessAllowed} clients ${sinceStart}, until its ACLs were back`
-    : `The fence refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatTime(startedAt)}`
+    : `The DENY ACLs of the restore refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatTime(startedAt)}`
 }
 
 const adviseOnDroppedRecords = (refusal: RefusalPeriod): FollowUp => ({
@@ -94,7 +95,7 @@ const listNeedsBeforeOpening = (facts: ClientFacts): readonly FollowUp[] =>
     facts.isBeforeLoad &&
       facts.unfenced.length > 0 && {
         kind: 'stop-clients',
-        text: 'stop the clients that run outside the platform, until their topics open. No fence keeps them out',
+        text: 'stop the clients that run outside the platform, until their topics open. kdr cannot keep them out',
         topics: facts.unfenced,
       },
     facts.statefulGroups.length > 0 && {

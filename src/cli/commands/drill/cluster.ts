@@ -78,7 +78,7 @@ const MIN_SHOWN_PHASE_SECONDS = 1
 const listTimeRows = (phases: DrillReport['phases']): readonly (readonly string[])[] => {
   const shown = phases.filter(({ seconds }) => seconds >= MIN_SHOWN_PHASE_SECONDS)
   const lines = formatTable(shown.map(({ name, seconds }) => [formatDurationSeconds(seconds), getPhaseTitle(name)]))
-  return lines.map((line, at) => [at === 0 ? 'Time' : '', line])
+  return lines.map((line, at) => [at === 0 ? 'Phases' : '', line])
 }
 
 /** Formats the end of a drill: passed or failed, a table of `rows`, the times of its phases, and the problems. */

@@ -66,7 +66,8 @@ export const spec = defineCommand({
     ...STANDBY_FLAGS,
     '--junit <file>': 'write the result as a JUnit report',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
-    '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
+    '--seed <number>':
+      'seed of a simulated drill; the same seed breaks the same nodes, but times and counts vary in a drill with backups',
   },
   examples: [
     'kdr drill single-broker',
@@ -114,7 +115,7 @@ const formatDrillReport = (
   const expected =
     outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
   const rto =
-    report.rtoSeconds === null || outcome !== 'recovered' ? '' : `, RTO ${formatDurationSeconds(report.rtoSeconds)}`
+    report.rtoSeconds === null || outcome !== 'recovered' ? '' : ` in ${formatDurationSeconds(report.rtoSeconds)}`
   const notRead = unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`
   const assessed =
     assessment.lost === null

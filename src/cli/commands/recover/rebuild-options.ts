@@ -79,7 +79,8 @@ const formatCandidateDate = (at: Instant): string =>
 
 /**
  * Formats the candidate backups as a table no wider than `columns`, newest first, and marks the `selected` one.
- * `getLossWindow` gives the longest time whose records a backup lacks.
+ * `getLossWindow` gives the longest time whose records a backup lacks. It is left out once a backup is selected,
+ * because the run then measures the loss more exactly.
  */
 export const formatCandidateTable = (
   all: readonly BackupCandidate[],
@@ -107,7 +108,9 @@ export const formatCandidateTable = (
   )
 
   const hiddenCount = all.length - shown.length
-  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]
+  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows].map((row) =>
+    selected === null ? row : row.toSpliced(2, 1),
+  )
   // If the table is too wide, drop the date column: most names contain their date.
   const table = [cells, cells.map((row) => row.toSpliced(1, 1))]
     .map((each) => formatTable(each))
@@ -115,7 +118,9 @@ export const formatCandidateTable = (
 
   return compact([
     ...(table ??
-      rows.flatMap(([name, , loss, state]) => wrapText(`${name}: ${state}; loses ${loss}`, columns, '', '  '))),
+      rows.flatMap(([name, , loss, state]) =>
+        wrapText(`${name}: ${state}${selected === null ? `; loses ${loss}` : ''}`, columns, '', '  '),
+      )),
     ...defects,
     hiddenCount > 0 && advise`and ${hiddenCount} older: ${kdr('backup', 'list')}`,
   ])

@@ -153,7 +153,7 @@ const MAX_ROWS_BY_SECTION = {
 const formatElapsedTime = ({ elapsedSeconds: elapsed, rtoTargetSeconds: target, state }: Handover): string => {
   if (elapsed === null || target === null) return ''
   const missed = elapsed > target && state !== 'finished' ? ': target missed' : ''
-  return `, ${formatDurationSeconds(Math.round(elapsed))} of ${formatDurationSeconds(target)}${missed}`
+  return `, ${formatDurationSeconds(elapsed)} of ${formatDurationSeconds(target)}${missed}`
 }
 
 const formatHandover = (

@@ -86,7 +86,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     formatRunResult(summary),
   ])
   if (rows.length > 0)
-    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows]))
+    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'TIME', 'OUTCOME'], ...rows]))
   for (const summary of runs) {
     const why = describeUnreadableRun(summary)
     if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)

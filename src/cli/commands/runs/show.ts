@@ -7,7 +7,6 @@ import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import type { RunEvent } from '../../../engine/events.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
 import { readRunEnd } from '../../../engine/old-journals.ts'
-import { findStepPosition } from '../../../engine/outline.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
@@ -28,6 +27,7 @@ import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
 import { STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { Checklist } from '../../output/checklist.ts'
+import { Headings } from '../../output/headings.ts'
 import {
   formatClusterSample,
   formatDurationSeconds,
@@ -142,20 +142,18 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
 }
 
 /** Prints the journal with the time of each line, and a heading wherever a new numbered step begins. */
-const printTimeline = (terminal: Terminal, lines: readonly JournalLine[]): void => {
+const printTimeline = (terminal: Terminal, style: TextStyle, lines: readonly JournalLine[]): void => {
   const start = Date.parse(lines[0]?.at ?? '')
-  let shownNumber: number | undefined
+  const headings = new Headings({ style, columns: () => terminal.columns })
   for (const line of lines) {
-    if (line.type === 'run.resumed') shownNumber = undefined
+    if (line.type !== 'phase.started') headings.follow(line as RunEvent)
     // An evidence file is recorded before the line of the task that saved it. So take the step number from the next
     // line.
-    const isEvidence = line.type === 'evidence.kept' && shownNumber !== undefined
+    const isEvidence = line.type === 'evidence.kept' && headings.current !== null
     const owner = (isEvidence && lines.slice(line.seq).find(({ type }) => type !== 'evidence.kept')) || line
-    const number = getStepNumber(owner) ?? shownNumber
-    const step = number === shownNumber ? undefined : findStepPosition(readOutline(lines, line.seq), number)
-    if (step !== undefined)
-      terminal.out(...wrapText(`[${step.number}/${step.of}] ${step.title}`, terminal.columns, '', '  '))
-    shownNumber = number
+    const number = getStepNumber(owner)
+    if (number !== undefined) headings.enter(number)
+    printLines(terminal, headings.take())
 
     const text = formatJournalLine(lines, line)
     if (text === null) continue
@@ -196,7 +194,7 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
   // Skip the first line, `run.started`, because the heading above already names the run.
   if (following) printChecklist(terminal, style, summary.lines, 1)
-  else printTimeline(terminal, summary.lines)
+  else printTimeline(terminal, style, summary.lines)
   if (torn)
     terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is corrupted from here on: ${broken}.`))

@@ -59,7 +59,7 @@ describe('batches that a restore must re-encode', () => {
     expect(describeZstdFallback(stored, false)).toMatch(/2 partitions .* become gzip/)
     expect(describeZstdFallback([{ ...stored[0]!, segments: [] }], false)).toBeNull()
     expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(
-      /^kdr must re-encode batches of 1 partition/,
+      /^in 1 partition, .* restored with gzip/,
     )
   })
 })

@@ -1,5 +1,5 @@
 // The text output in 80 columns and without colour.
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { createDryRunRenderer } from '../../../../src/cli/output/dry-run.ts'
 import { createJunitReport } from '../../../../src/cli/output/junit.ts'
 import { createLiveRenderer, createLogRenderer } from '../../../../src/cli/output/renderers.ts'
@@ -10,6 +10,7 @@ import { type Terminal, toTerminalText } from '../../../../src/cli/terminal.ts'
 import type { AskedGate, RunEvent } from '../../../../src/engine/events.ts'
 import type { StepPreview } from '../../../../src/engine/step.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
+import { buildLossFinding } from '../../../../src/model/loss.ts'
 import { buildVerdict, shortfall } from '../../../../src/model/verdict.ts'
 
 interface TestTerminal extends Terminal {
@@ -251,7 +252,30 @@ describe('the output of a run on a terminal', () => {
       play([...begun, ...events])
         .text()
         .split('\n')
-        .slice(2, -1)
+        .slice(3, -1)
+
+    it('gives the steps without news one line', () => {
+      expect(play([...begun, { ...settled, detail: 'it runs' }]).text()).toContain(
+        '[1-2/3] Check; Stop: no news\n[3/3]',
+      )
+      expect(play([...begun, ...RUN.slice(-1)], { columns: 34 }).text()).toContain('[1-3/3] Check, and 2 more: no news')
+    })
+
+    it('gives a loss no tick', () => {
+      const change = { ...settled, effect: 'change', detail: '', brief: 'done' } as const
+      const lose = (found: Parameters<typeof buildLossFinding>[2]) => ({
+        ...change,
+        loss: buildLossFinding('leaders', 'test', found),
+      })
+      expect(shown(lose({}))).toContain('  ✔ done')
+      for (const events of <RunEvent[][]>[
+        [lose({ partitions: { 'orders-0': 3 } })],
+        [lose({ doubts: ['a disk is unread'] })],
+        [{ ...change, shortfalls: [shortfall('not-restored', 'a topic')] }],
+        [{ ...task, type: 'step.intent', effect: 'lose-data', target: null, preview }, change],
+      ])
+        expect(shown(...events)).toContain('  ! done')
+    })
 
     it('shows the step number in the heading and in the progress line', () => {
       expect(shown({ ...settled, detail: 'it runs', brief: 'broker 2 runs' })).toEqual([
@@ -297,7 +321,7 @@ describe('the output of a run on a terminal', () => {
   })
 
   it('shows one updating line with the step, its progress and the time left', () => {
-    expect(play(until('step.acted')).liveLine()).toBe('… Start the failed broker (1 s, RTO 9 min left)')
+    expect(play(until('step.acted')).liveLine()).toBe('… Start the failed broker (1 s, 9 min to target)')
     expect(play(until('step.progress')).liveLine()).toBe(
       '… 3 of 12 replicas, not registered yet (2 s, about 20 s left)',
     )
@@ -316,7 +340,7 @@ describe('the output of a run on a terminal', () => {
       rpoTargetSeconds: null,
     } as const
     expect(play([used, { ...used, percent: 100, elapsedSeconds: 600 }]).text()).toBe(
-      '  RTO 8 min of 10 min: 80 % used\n  RTO 10 min of 10 min: TARGET MISSED, the run continues\n',
+      '  RTO 10 min: 80 % used\n  RTO 10 min: TARGET MISSED, the run continues\n',
     )
   })
 
@@ -349,22 +373,46 @@ it('prints a timestamped line for each event of a step if there is no terminal',
     03:00:02   • Check cluster status: broker 2 (kafka2) is stopped, seen by the platform, by the controller and by a refused connection (1.2 s)
     03:00:03 Bring the broker back
     03:00:09   … start kafka2, broker 2, on its own disk
-    03:00:11   … Start the failed broker: not registered yet, 3/12 replicas, about 20 s left, 1 s, gives up at 3 min (RTO 11 s of 10 min)
     03:00:30   ✔ Start the failed broker: broker 2 is registered again (19 s)
     "
   `)
   for (const control of ['\u001b', '\r']) expect(terminal.text()).not.toContain(control)
 })
 
-it('logs the activity of a node at most every 10 s, and shortens long lines', () => {
-  const terminal = screen({ live: false })
-  const { sink } = createLogRenderer(terminal, style)
-  const progress = RUN.find((event) => event.type === 'step.progress')
-  for (let second = 0; second < 15 && progress !== undefined; second += 1)
-    sink({ ...progress, ...at(second), done: null, activity: true, detail: `${second} ${'segment '.repeat(40)}` })
-  const lines = terminal.text().trimEnd().split('\n')
-  expect(lines).toHaveLength(2)
-  for (const line of lines) expect(line.length).toBeLessThan(180)
+describe('a wait in a log', () => {
+  const progress = RUN.find((event) => event.type === 'step.progress')!
+  const open = () => {
+    vi.useFakeTimers({ now: Date.parse(at(0).at) })
+    onTestFinished(() => void vi.useRealTimers())
+    const terminal = screen({ live: false })
+    return { ...createLogRenderer(terminal, style), lines: () => terminal.text().trimEnd().split('\n') }
+  }
+
+  it('gets a short line after 5 s, and then every 15 s', () => {
+    const { sink, lines } = open()
+    for (let second = 0; second < 40; second += 1)
+      sink({
+        ...progress,
+        ...at(second),
+        elapsedSeconds: second,
+        done: null,
+        detail: `${second} ${'segment '.repeat(40)}`,
+      })
+    expect(lines().map((line) => line.slice(0, 8))).toEqual(['03:00:05', '03:00:20', '03:00:35'])
+    for (const line of lines()) expect(line.length).toBeLessThanOrEqual(120)
+  })
+
+  it('is logged until it ends, even if its task reports it only once', () => {
+    const { sink, lines } = open()
+    sink({ ...progress, ...at(0), elapsedSeconds: 0 })
+    vi.advanceTimersByTime(21_000)
+    sink({ ...at(21), type: 'step.acted', ...key })
+    vi.advanceTimersByTime(60_000)
+    expect(lines()).toEqual([
+      '03:00:05   … start broker: 3 of 12 replicas, not registered yet (5 s, about 15 s left)',
+      '03:00:20   … start broker: 3 of 12 replicas, not registered yet (20 s, gives up at 3 min)',
+    ])
+  })
 })
 
 it('shows in a dry run the approval prompts, the commands and the tasks that could not be evaluated', () => {
@@ -449,7 +497,7 @@ describe('the summary at the end of a run', () => {
     [{ ...finished, exitCode: 9, rtoSeconds: 700 }, 'RECOVERED and verified, but a target was missed'],
     [
       { ...finished, outcome: 'declined', exitCode: 3, why: 'declined: Start', rtoSeconds: null },
-      'DECLINED, nothing changed: Start',
+      'DECLINED, nothing changed: the answer to "Start" was no',
     ],
     [
       { ...finished, outcome: 'refused', exitCode: 4, why: 'approval is missing', rtoSeconds: null },
@@ -479,7 +527,8 @@ describe('the summary at the end of a run', () => {
   it('states the outcome, the time, the data loss and the next command once each', () => {
     expect(formatRunEnding(finished, begun)).toEqual([
       'RECOVERED and verified',
-      'Time: 32 s; RTO 10 min: target met (past runs took 48.2 s, 52 s)',
+      'Time: 32 s; RTO 10 min: target met',
+      'Past runs took 48.2 s, 52 s',
       'Loss: none',
       'Next: kdr runs report r1',
     ])
@@ -495,12 +544,13 @@ describe('the summary at the end of a run', () => {
   it('counts the time from the first run of the incident', () => {
     const after = (startedAt: string) => {
       const verdict = buildVerdict({ incident: { earlierRuns: ['r0'], over: true, startedAt } })
-      return formatRunEnding({ ...finished, verdict }, begun)[1]
+      return formatRunEnding({ ...finished, verdict }, begun).slice(1, 3)
     }
-    expect(after(at(-142).at)).toBe(
-      'Time: 2 min 54 s since the first run of the incident, 32 s in this run; RTO 10 min: target met',
-    )
-    expect(after(at(-600).at)).toContain('RTO 10 min: met by this run, but MISSED by the incident')
+    expect(after(at(-142).at)).toEqual([
+      'Time: 32 s; RTO 10 min: target met',
+      'Incident: 2 min 54 s since its first run',
+    ])
+    expect(after(at(-600).at)).toContain('Incident: 10 min 32 s since its first run: TARGET MISSED')
   })
 
   it('claims neither that an objective was met nor that nothing was lost if the run has not recovered the cluster', () => {

@@ -24,6 +24,7 @@ import { waitForOperators } from '../steps/restore/declared-users.ts'
 import { compareFeatureLevels } from '../steps/restore/features.ts'
 import { liftLeftoverFence } from '../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
+import { noteFinishedRestore, type StoreOpener } from '../steps/restore/note-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
@@ -65,8 +66,13 @@ export const RESTORE_STEPS = [
 /**
  * Builds the runbook of a restore. `source` opens the archives and has their encryption key. It is not among the
  * options, because those are written to the journal. `sharing` says how worker processes take part in the load.
+ * `openStore` opens the store in which the finished restore is recorded.
  */
-export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoadSetup): Runbook<RestoreOptions> => {
+export const buildRestoreRunbook = (
+  source: ArchiveSource,
+  sharing?: ShardedLoadSetup,
+  openStore?: StoreOpener,
+): Runbook<RestoreOptions> => {
   // The tasks are built more than once for a run, because kdr makes dry runs to look ahead. The cache lets them share
   // one reading of the archives.
   const getChainOpener = cacheChainOpener(source)
@@ -84,7 +90,7 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     outline: toOutline(RESTORE_STEPS),
     steps: (options) => {
       const tracker = trackRestoreTopics(options, getChainOpener(options))
-      const { plan, tasks } = wireRestore(options, tracker.open, sharing)
+      const { plan, tasks } = wireRestore(options, tracker.open, sharing, openStore)
       topics = () => tracker.topics(plan.valueOrNull())
       return arrangeTasks(RESTORE_STEPS, tasks)
     },
@@ -92,7 +98,12 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
 }
 
 /** Builds the tasks of a restore. */
-const wireRestore = (options: RestoreOptions, open: RestoreContext['open'], sharing?: ShardedLoadSetup) => {
+const wireRestore = (
+  options: RestoreOptions,
+  open: RestoreContext['open'],
+  sharing?: ShardedLoadSetup,
+  openStore?: StoreOpener,
+) => {
   const chosenBackup = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen: chosenBackup })
 
@@ -159,7 +170,7 @@ const wireRestore = (options: RestoreOptions, open: RestoreContext['open'], shar
       liftLeftoverFence('lift-fence', (world) => advanceAllToVerified(world).usable),
       openTopics(main, advanceAllToVerified),
     ],
-    report: reportRestore(restore, stages.groups),
+    report: [reportRestore(restore, stages.groups), noteFinishedRestore(restore, openStore).step],
   }
   return { plan: restore.plan, tasks }
 }

@@ -1,12 +1,6 @@
 // The rounds and the upkeep of kdr protect, one after the other on a simulated cluster. The process: test/long.
 import { expect, it, vi } from 'vitest'
-import { createProtectTasks } from '../../src/backup/protect/protector.ts'
-import {
-  completeProtectSchedule,
-  judgeProtection,
-  type ProtectSetup,
-  ProtectStatus,
-} from '../../src/backup/protect/status.ts'
+import { completeProtectSchedule, type ProtectSetup } from '../../src/backup/protect/status.ts'
 import { findBackup, scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import { listStoredPartitions } from '../../src/backup/restore/stored-partitions.ts'
@@ -14,53 +8,12 @@ import { buildLoadModeConfigs } from '../../src/backup/restore/topic-configs.ts'
 import { listThinnedSurveyFiles } from '../../src/backup/saved-surveys.ts'
 import { listVerifications } from '../../src/backup/verify/results.ts'
 import { sumBy } from '../../src/collections.ts'
-import { errorMessage } from '../../src/errors.ts'
 import { unknown } from '../../src/model/known.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { recreateTopics, startProtect } from './protect-setup.ts'
 import { backUpSimulation, FIRST_TIMESTAMP, openSourceCluster, produceSampleRecords } from './restore-setup.ts'
-import type { Simulation } from './simulation.ts'
-
-const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<ProtectSetup> = {}) => {
-  const { clock, ports } = simulation
-  const setup: ProtectSetup = {
-    cluster: 'prod',
-    options: {
-      type: 'auto',
-      topics: [],
-      schemasTopic: '_schemas',
-      compression: 'none',
-      encryption: null,
-      bytesPerSecond: null,
-      rack: null,
-      parallel: 2,
-      kdrVersion: '0',
-      holder: 'test',
-    },
-    ports: { backup: ports.backup, kafka: ports.kafka, schemas: async () => null, store, clock },
-    schedule: completeProtectSchedule({}),
-    keyring: null,
-    deletions: null,
-    takeSurvey: () => Promise.reject(new Error('not in this test')),
-    resumeCommand: 'kdr backup create',
-    ...more,
-  }
-  const { status, rounds, opened, upkeep, verifier } = createProtectTasks(setup, new ProtectStatus(clock, () => {}))
-  return {
-    status,
-    health: () => judgeProtection(status, clock.now(), setup.schedule.maxAge).status,
-    /** Why the round has brought no new moment; null if it has. */
-    round: async (after = seconds(10)): Promise<string | null> => {
-      await clock.sleep(after)
-      await rounds.observeStore(NO_ABORT)
-      return rounds.backUp(NO_ABORT).then(() => null, errorMessage)
-    },
-    backUpOpened: () => opened.backUp(rounds.openedTopics, NO_ABORT),
-    verify: () => verifier.verify(rounds.clusterId, NO_ABORT),
-    tidy: () => upkeep.merge(rounds.clusterId, NO_ABORT).then(() => upkeep.remove(NO_ABORT)),
-  }
-}
 
 const open = async (more?: Partial<ProtectSetup>) => {
   const [simulation, store] = [await openSourceCluster(), createMemoryStore()]
@@ -70,17 +23,6 @@ const open = async (more?: Partial<ProtectSetup>) => {
   const write = () => produceSampleRecords(simulation, 'orders', 0, 0, 2, 2)
   const types = async () => (await scanBackupStore(store, NO_ABORT)).backups.map(({ type }) => type)
   return { simulation, store, protect, write, types }
-}
-
-const recreateTopics = async ({ write: { restore } }: Simulation, partitions: Readonly<Record<string, number>>) => {
-  await restore.deleteTopics(Object.keys(partitions), NO_ABORT)
-  const topics = Object.entries(partitions).map(([name, count]) => ({
-    name,
-    partitions: count,
-    replicationFactor: 3,
-    configs: {},
-  }))
-  expect(await restore.createTopics(topics, NO_ABORT)).toEqual(new Map())
 }
 
 it('writes no continuous backup for an idle cluster, but one after each new record, group offset or setting', async () => {

@@ -16,7 +16,7 @@ import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../f
 import { classifyLooseArchives } from '../legacy/loose-archives.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
-import { orderBackups } from '../read/chain-ids.ts'
+import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
@@ -43,6 +43,10 @@ export interface BackupCandidate {
   readonly at: Instant
   /** The id of the cluster, or null if the backup does not name it. */
   readonly clusterId: string | null
+  /** The id that its cluster had before a rebuild, if kdr protect has recorded it. */
+  readonly formerClusterId?: string | null
+  /** A copy that kdr saved of topics before it deleted them is restored only if the operator names it. */
+  readonly isSavedCopy?: boolean
   /** The names of all backups that a restore reads, this one first. */
   readonly links: readonly string[]
   /** Why the backup cannot be used, or null if its whole chain is complete. */
@@ -111,6 +115,8 @@ export const listRebuildCandidates = async (
           name: manifest.name,
           at,
           clusterId: manifest.cluster_id,
+          formerClusterId: findFormerClusterId([manifest]),
+          isSavedCopy: isSavedCopy(manifest),
           links: links.map(({ name }) => name),
           defect,
         }
@@ -293,7 +299,10 @@ const findLostClusters = (
   const answeringCluster = ours.find(({ id }) => id === answering?.id)
   const others = ours.filter((each) => each !== answeringCluster)
   const hasOlderBackups = answering !== null && answeringCluster?.backups.some(({ at }) => at < answering.since)
-  if (hasOlderBackups && answeringCluster !== undefined) return others.length === 0 ? [answeringCluster] : null
+  if (hasOlderBackups && answeringCluster !== undefined) {
+    const formerIds = new Set(ours.flatMap(({ backups }) => backups.map(({ formerClusterId }) => formerClusterId)))
+    return others.every(({ id }) => formerIds.has(id)) && !haveOverlappingBackups(ours) ? ours : null
+  }
   return others.length === 0 || haveOverlappingBackups(others) ? null : others
 }
 
@@ -382,9 +391,10 @@ export const areContainerAddresses = async (
  */
 export const filterOwnBackups = async (
   search: BackupSearch,
-  listed: readonly BackupCandidate[],
+  all: readonly BackupCandidate[],
 ): Promise<readonly BackupCandidate[]> => {
   const { store, criteria, signal } = search
+  const listed = all.filter((candidate) => !candidate.isSavedCopy)
   const clusters = groupByCluster(listed)
   if (clusters.some(({ id }) => id === criteria.clusterId))
     return listed.filter(({ clusterId }) => clusterId === null || clusterId === criteria.clusterId)

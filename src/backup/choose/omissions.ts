@@ -4,7 +4,7 @@
 // Scheduled backups continue during a disaster. So a topic that was deleted or truncated shortly before the latest
 // backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned.
 import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -18,6 +18,7 @@ import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
 import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
+import { readRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
@@ -61,7 +62,9 @@ const readTopics = async (store: BackupStoreReader, backup: BackupManifest, sign
   const manifest = await tryReadManifest(store, backup, signal)
   if (manifest === null) return null
   const [extents, deletedDuringRead] = [new Map<string, TopicExtent>(), new Set<string>()]
+  const ids = new Map<string, string | null>()
   for (const { topic, topicId, start, end, gaps } of manifest.partitions) {
+    ids.set(topic, topicId)
     const key = `${topic} ${topicId}`
     const sum = extents.get(key) ?? { start: 0, end: 0 }
     extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
@@ -69,7 +72,7 @@ const readTopics = async (store: BackupStoreReader, backup: BackupManifest, sign
   }
   // A full backup has only a part of a topic that was deleted during the read. It does not count as having that topic.
   for (const key of deletedDuringRead) extents.delete(key)
-  return { extents, leftOut: new Set(manifest.left_out.map(({ topic }) => topic)) }
+  return { extents, ids, leftOut: new Set(manifest.left_out.map(({ topic }) => topic)) }
 }
 
 /**
@@ -220,7 +223,21 @@ export const findOmittedTopics = async (
   const matches = createTopicMatcher(selection)
   const wanted = lives.filter(({ topic }) => matches(topic) && isRestoredTopic(topic) && isSelectedForBackup(topic, []))
 
-  const [old, leftOut, expired]: [TopicLife[], TopicLife[], TopicLife[]] = [[], [], []]
+  // With an older backup or --to-time, the operator has chosen to do without some topics and records.
+  const ids = { clusterId: latest.cluster_id, topics: Array.from(latestTopics.ids, ([name, id]) => ({ name, id })) }
+  const restores = await readRestoreNotes(opened.store, ids, signal).catch(
+    onCode([], 'store-denied', 'object-archived'),
+  )
+  const note = restores.find(({ at }) => at <= latestAt)
+  const restoredIds = new Map(note?.topics.map(({ name, id }) => [name, id]))
+  const isGivenUp = (topic: string, lastSeenAt: Instant): boolean =>
+    note !== undefined &&
+    note.restore.backedUpAt <= lastSeenAt &&
+    lastSeenAt < note.at &&
+    !note.restore.pending.includes(topic) &&
+    (!restoredIds.has(topic) || restoredIds.get(topic) === latestTopics.ids.get(topic))
+
+  const [old, leftOut, expired, givenUp]: [TopicLife[], TopicLife[], TopicLife[], TopicLife[]] = [[], [], [], []]
   for (const [topic, topicLives] of groupBy(wanted, (life) => life.topic)) {
     const current = present.get(topic)
     const lifeInLatestChain = topicLives.find(
@@ -242,6 +259,7 @@ export const findOmittedTopics = async (
     if (lostLife === undefined) continue
 
     if (latestTopics.leftOut.has(topic)) leftOut.push(lostLife)
+    else if (isGivenUp(topic, lostLife.at)) givenUp.push(...(restoredIds.has(topic) ? [] : [lostLife]))
     else if (latestAt - lostLife.at > DISASTER_WINDOW_MS) old.push(lostLife)
     else if (current === undefined) lacks.push(describeDeleted(lostLife))
     else {
@@ -254,7 +272,7 @@ export const findOmittedTopics = async (
   // A truncated topic keeps its id, so the loop above does not find it.
   const keysToRestore = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
   for (const found of await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal))
-    if (keysToRestore.has(`${found.topic} ${found.topicId}`))
+    if (keysToRestore.has(`${found.topic} ${found.topicId}`) && !isGivenUp(found.topic, parseInstant(found.last.date)))
       lacks.push({
         what: `the truncated records of ${found.topic}`,
         why: advise`${describeTruncation(found)}; to bring them back: ${formatRestoreBeside(found)}`,
@@ -262,6 +280,7 @@ export const findOmittedTopics = async (
 
   const notes = compact([
     summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
+    summarize(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
     summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
     summarize(expired, (topics) => `records of ${topics} that Kafka had deleted before this chain began`),
   ])

@@ -265,7 +265,7 @@ const buildUnusableBackupError = async (
     unusable.clusterId === null
       ? await filterOwnBackups(search, listed).catch(onCode([], 'several-clusters'))
       : listed.filter(({ clusterId }) => clusterId === unusable.clusterId)
-  const others = sameCluster.filter(({ links }) => !links.includes(culprit))
+  const others = sameCluster.filter(({ links, isSavedCopy }) => !links.includes(culprit) && !isSavedCopy)
   const found = await findNewestUsableBackup(search, others)
   return new UnusableBackupError(unusable, { ...found, all: [unusable, ...found.all] }, search.criteria)
 }

@@ -4,7 +4,7 @@ import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { getGeneration } from '../read/chain-ids.ts'
+import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 
@@ -43,7 +43,7 @@ export const findNewestWholeBackup = async (
   let reads = 0
   for (const backup of among.toReversed()) {
     if (isListedAsWhole(backup)) return { whole: backup, partial }
-    if (partialChains.has(backup.chain.id) || ++reads > MAX_MANIFEST_READS) continue
+    if (isSavedCopy(backup) || partialChains.has(backup.chain.id) || ++reads > MAX_MANIFEST_READS) continue
     const manifests = await loadManifestPair(store, backup.name, signal).catch(
       onCode(null, 'archive-corrupt', 'no-such-backup'),
     )

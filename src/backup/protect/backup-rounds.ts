@@ -2,7 +2,7 @@
 // time to which a restore can bring back the whole cluster. A round writes no backup
 //
 // - if the cluster is idle. The last backup still restores it, so the moment moves on (idle-cluster.ts).
-// - while the cluster has lost its data (lost-cluster.ts).
+// - while the cluster has lost its data (lost-cluster.ts, pause.ts).
 // - during the first minute in which a backup would be incomplete, because a broker may be restarting.
 // - for a growing time, if it would be one more full backup in a row.
 
@@ -12,7 +12,6 @@ import { advise, type Message } from '../../model/advice.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
-import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
@@ -21,17 +20,13 @@ import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
+import { type RestoreNote, readRestoreNotes } from '../resets/notes.ts'
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
-import {
-  type ClusterExtent,
-  computeRestoredEnds,
-  describeClusterLoss,
-  listUnrestoredTopics,
-  measureCluster,
-} from './lost-cluster.ts'
+import { type ClusterExtent, describeClusterLoss, measureCluster } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
+import { LossPause } from './pause.ts'
 import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
@@ -39,11 +34,6 @@ import type { ProtectedStoreView } from './store-view.ts'
 const FLAWED_RETRY_MS = minutes(1)
 const INCOMPLETE_GRACE_MS = minutes(1)
 const MAX_FULL_BACKOFF_MS = minutes(30)
-/**
- * How long kdr stays paused after a restore has loaded the records, waiting for the consumer groups to reappear. A
- * restore sets their offsets last, and may leave some groups out.
- */
-const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
 /** While the topic of the schemas is unchanged, kdr exports them only this often. */
 const SCHEMAS_MAX_AGE_MS = minutes(1)
 
@@ -68,18 +58,6 @@ interface LastBackup {
   readonly fingerprint: ClusterFingerprint | null
   /** Why the backup cannot restore the whole cluster consistently, or null if it can. */
   readonly flaw: Message | null
-}
-
-/** The state of kdr protect while it waits for a lost cluster to be restored. */
-interface LossPause {
-  /** The last backup before the loss. */
-  readonly backup: BackupManifest
-  readonly loss: string
-  /** For each topic, the sum of its partitions' end offsets that it must reach to count as restored. */
-  readonly restoredEnds: ReadonlyMap<string, number>
-  readonly groups: readonly string[]
-  /** Since when all topics have their records again, or null if they do not. */
-  loadedAt: Instant | null
 }
 
 export class BackupRounds {
@@ -357,9 +335,9 @@ export class BackupRounds {
     if (last !== null) this.#pause ??= await this.#findLoss(last, extent, wasWatched, signal)
 
     const pause = this.#pause
-    const lacking = pause && findUnrestored(pause, plan, extent, ports.clock.now())
-    this.#opened = pause === null || lacking === null ? null : findOpenedTopics(pause, plan, extent)
-    if (pause === null || lacking === null) {
+    const reason = pause?.judge(plan, extent, await this.#readRestoreNotes(extent, signal), ports.clock.now()) ?? null
+    this.#opened = reason?.opened ?? null
+    if (pause === null || reason === null) {
       if (status.state === 'paused')
         status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
       status.state = 'active'
@@ -370,11 +348,12 @@ export class BackupRounds {
     // at once.
     if (status.state !== 'paused') status.problems.delete('backup')
     status.state = 'paused'
-    throw backupPostponedError(
-      advise`paused, so that ${pause.backup.name} stays the latest backup: ${pause.loss}.
-        kdr continues after a restore (${lacking}).
-        To protect the cluster as it is now: ${resumeCommand}`,
-    )
+    throw backupPostponedError(pause.describe(reason, resumeCommand))
+  }
+
+  #readRestoreNotes({ clusterId, topics }: ClusterExtent, signal: AbortSignal): Promise<readonly RestoreNote[]> {
+    const ids = { clusterId, topics: Array.from(topics, ([name, { id }]) => ({ name, id })) }
+    return readRestoreNotes(this.#setup.ports.store, ids, signal).catch(onCode([], 'store-denied', 'object-archived'))
   }
 
   /**
@@ -396,39 +375,6 @@ export class BackupRounds {
     if (loss === null) return null
 
     const chain = (await openBackupChain(store, backup.name, null, signal)).map(({ manifest }) => manifest)
-    return {
-      backup,
-      loss,
-      restoredEnds: computeRestoredEnds(chain),
-      groups: chain.at(-1)?.consumer_groups ?? [],
-      loadedAt: null,
-    }
+    return new LossPause(backup, chain, this.#reference.extent, loss)
   }
-}
-
-/** Returns what a restore has yet to bring back, or null if it has ended. */
-const findUnrestored = (pause: LossPause, plan: BackupPlan, cluster: ClusterExtent, now: Instant): string | null => {
-  const topics = listUnrestoredTopics(pause.restoredEnds, cluster)
-  pause.loadedAt = topics.length === 0 ? (pause.loadedAt ?? now) : null
-  if (pause.loadedAt === null) return `records are missing in ${plural(topics.length, 'topic')}, such as ${topics[0]}`
-  const present = new Set(plan.groups.map(({ group }) => group))
-  const group = pause.groups.find((one) => !present.has(one))
-  return group === undefined || Math.abs(now - pause.loadedAt) > RESTORED_GROUPS_TIMEOUT_MS
-    ? null
-    : `group ${group} is missing`
-}
-
-/**
- * Returns the topics that a restore has finished: they have their records again, and no longer have the restore's
- * temporary settings. Returns null until at least one topic from before the loss is among them.
- */
-const findOpenedTopics = (pause: LossPause, plan: BackupPlan, cluster: ClusterExtent): OpenedTopics | null => {
-  const unfinished = new Set([
-    ...listUnrestoredTopics(pause.restoredEnds, cluster),
-    ...findLoadingTopics(plan.metadata.topics),
-  ])
-  const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !unfinished.has(topic))
-  return topics.some((topic) => pause.restoredEnds.has(topic))
-    ? { after: getOriginal(pause.backup).name, topics, cluster }
-    : null
 }

@@ -9,12 +9,13 @@
 // first rebuild has the only copy of what clients wrote in between. Its `latest` must stay what it is.
 import { joinTruncated } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
+import { advise } from '../../model/advice.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { createBackup } from '../create/create-backup.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { type ClusterExtent, isSameRebuild, measureCluster } from './lost-cluster.ts'
+import { formatFolderRestore, getOpenedFolderName } from './opened-folders.ts'
 import type { ProtectSetup, ProtectStatus } from './status.ts'
 
 export interface OpenedTopics {
@@ -24,13 +25,6 @@ export interface OpenedTopics {
   /** The cluster's id and topics at the time when these topics were found open. */
   readonly cluster: ClusterExtent
 }
-
-/** Returns the name of a rebuild's folder. `number` counts the rebuilds after this backup from 1. */
-const getFolderName = (after: string, number: number): string =>
-  `opened-after-${after}${number === 1 ? '' : `-rebuild-${number}`}`
-
-const formatRestoreCommand = (location: string): Message =>
-  kdr('backup', 'restore', 'latest', 'all', '--store', location, '--existing', 'recreate')
 
 /** Returns whether the folder is empty, or its backups were made since the cluster's latest rebuild. */
 const isFolderOf = async (cluster: ClusterExtent, folder: BackupStore, signal: AbortSignal): Promise<boolean> => {
@@ -68,15 +62,18 @@ export class OpenedTopicsBackup {
     // Try the numbered folders in order, until one is empty or belongs to the present rebuild.
     const earlier: string[] = []
     for (;;) {
-      const { location, isOwn } = await withFolder(getFolderName(opened.after, earlier.length + 1), async (store) => {
-        if (!(await isFolderOf(opened.cluster, store, signal))) return { location: store.location, isOwn: false }
+      const { location, isOwn } = await withFolder(
+        getOpenedFolderName(opened.after, earlier.length + 1),
+        async (store) => {
+          if (!(await isFolderOf(opened.cluster, store, signal))) return { location: store.location, isOwn: false }
 
-        this.#announce(opened, store.location, earlier)
-        // The Schema Registry may not run yet, and the backup from before the loss has its schemas.
-        const source = { backup, kafka, clock, store, schemas: async () => null }
-        await createBackup({ ...options, type: 'auto', topics: opened.topics }, source, () => {}, signal)
-        return { location: store.location, isOwn: true }
-      })
+          this.#announce(opened, store.location, earlier)
+          // The Schema Registry may not run yet, and the backup from before the loss has its schemas.
+          const source = { backup, kafka, clock, store, schemas: async () => null }
+          await createBackup({ ...options, type: 'auto', topics: opened.topics }, source, () => {}, signal)
+          return { location: store.location, isOwn: true }
+        },
+      )
       if (isOwn) return
       earlier.push(location)
     }
@@ -105,14 +102,14 @@ export class OpenedTopicsBackup {
     this.#announced = announcement
 
     const text = advise`until the restore has ended, kdr backs up ${joinTruncated(topics)} to ${location}. If the cluster is lost again,
-        rebuild it, then run ${formatRestoreCommand(location)}`
+        rebuild it, then run ${formatFolderRestore(location)}`
 
     this.#status.log('info', text)
     for (const folder of earlier)
       this.#status.log(
         'warning',
         advise`topics were lost or recreated again, and what clients wrote to them before is only in ${folder}. To bring it
-          back, stop their clients, then run ${formatRestoreCommand(folder)}. That deletes all newer records in the
+          back, stop their clients, then run ${formatFolderRestore(folder)}. That deletes all newer records in the
           topics of that folder`,
       )
   }

@@ -10,6 +10,7 @@ import { findKeyChange } from '../choose/parents.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { createCatalogCache, type StoreListing, scanBackupStore } from '../read/catalog.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
 import {
   type ChainLinks,
   findIncompleteLinks,
@@ -45,7 +46,7 @@ export class ProtectedStoreView {
   readonly cache = createCatalogCache()
   links: ChainLinks = linkBackups({ backups: [], damaged: [] })
   listing: StoreListing = { backups: [], damaged: [], loose: [] }
-  /** The backups whose chain can be read, oldest first. */
+  /** The backups whose chain can be read, oldest first, without the saved copies of topics. */
   #backups: readonly BackupManifest[] = []
   readonly store: CachedStore
   readonly #encryption: ArchiveEncrypter | null
@@ -66,7 +67,7 @@ export class ProtectedStoreView {
 
   #index(listing: StoreListing): void {
     this.links = linkBackups(listing)
-    this.#backups = listing.backups.filter(({ name }) => this.links.isUsable(name))
+    this.#backups = listing.backups.filter((one) => this.links.isUsable(one.name) && !isSavedCopy(one))
     this.listing = listing
     this.#firstIncomplete = findIncompleteLinks(this.#backups, this.links)
     const present = new Set(this.#backups.map(({ name }) => name))

@@ -122,14 +122,15 @@ export const findReset = async (
 
   const seen = [...bySurveys.seen, ...byBackups.seen]
   const continued = seen.filter((state) => sharesTopic(state, present))
+  const candidates = compact([byBackups.before, bySurveys.before])
+  const lastStateAt = Math.max(...candidates.map(({ takenAt }) => takenAt))
   // One kind of state can clear the other: a saved survey also has Kafka's own topics, which no backup has.
   const isCleared = (lost: EarlierState): boolean =>
-    listSettlingNotes(notes, lost.takenAt).length > 0 ||
+    listSettlingNotes(notes, lost.takenAt, lastStateAt).length > 0 ||
     continued.some(
       (state) =>
         state.takenAt < lost.takenAt || sharesTopic(state, lost) || (state.hasRecords && state.takenAt <= confirmedAt),
     )
-  const candidates = compact([byBackups.before, bySurveys.before])
   const lost = candidates.filter((state) => !isCleared(state))
   const [before] = lost
   const result = { compared: seen.length, notes }

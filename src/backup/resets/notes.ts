@@ -1,5 +1,6 @@
 // Keeps notes about the resets of clusters in the backup store, so that every machine knows which of them are settled.
-// A note is never changed, because a store may forbid overwriting.
+// The note of a finished restore also ends the pause of kdr protect. A note is never changed, because a store may
+// forbid overwriting.
 import { createHash } from 'node:crypto'
 import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
@@ -19,13 +20,17 @@ const noteSchema = v.object({
   /** `noticed`: a backup or a saved survey was made while the data was missing. The other two settle the reset. */
   kind: v.picklist(['noticed', 'restored', 'accepted']),
   at: v.number(),
+  /** The user, or the run of the restore. */
   by: v.string(),
-  /** The time of the last backup or saved survey before the reset. */
+  /** The time of the last backup or saved survey before the reset. A restore gives its own time. */
   lastSeenAt: v.number(),
   formerClusterId: v.nullable(v.string()),
   /** The ids after the reset. A restore counts only while one of these topics exists. */
   clusterId: v.nullable(v.string()),
-  topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()) })),
+  /** A restore adds `end`, the sum of the end offsets up to which it has loaded the topic. */
+  topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()), end: v.optional(v.number()) })),
+  /** Set if the restore itself wrote the note. `pending` has the topics whose records it has left for later. */
+  restore: v.optional(v.object({ backedUpAt: v.number(), pending: v.array(v.string()) })),
 })
 
 export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema'>
@@ -50,15 +55,32 @@ export const readResetNotes = async (
     .filter((note) => note.clusterId === cluster.clusterId && (note.kind !== 'restored' || sharesTopic(note, cluster)))
 }
 
+export type RestoreNote = ResetNote & { readonly restore: NonNullable<ResetNote['restore']> }
+
+/** Reads the notes of the finished restores into the cluster with these ids, newest first. */
+export const readRestoreNotes = async (store: BackupStoreReader, cluster: ClusterIds, signal: AbortSignal) =>
+  (await readResetNotes(store, cluster, signal))
+    .filter((note): note is RestoreNote => note.restore !== undefined)
+    .sort((one, other) => other.at - one.at)
+
 export const writeResetNote = (store: BackupStoreWriter, note: ResetNote, signal: AbortSignal): Promise<boolean> => {
   const text = `${JSON.stringify(withChecksum({ schema: NOTE_FORMAT, ...note }))}\n`
   const digest = createHash('sha256').update(text).digest('hex').slice(0, 16)
   return putIfAbsent(store, `${NOTES_FOLDER}${note.kind}_${digest}.json`, text, signal)
 }
 
-/** Lists the notes that have settled the reset after the state of this time. */
-export const listSettlingNotes = (notes: readonly ResetNote[], lastSeenAt: number): readonly ResetNote[] =>
-  notes.filter((note) => note.kind !== 'noticed' && note.lastSeenAt >= lastSeenAt)
+/**
+ * Lists the notes that have settled the reset after the state of the time `takenAt`. `lastSeenAt` is the time of the
+ * very last state before that reset. The restore of a later backup does not bring the data back.
+ */
+export const listSettlingNotes = (
+  notes: readonly ResetNote[],
+  takenAt: number,
+  lastSeenAt = takenAt,
+): readonly ResetNote[] =>
+  notes.filter(
+    (note) => note.kind !== 'noticed' && note.lastSeenAt >= takenAt && (note.restore?.backedUpAt ?? 0) <= lastSeenAt,
+  )
 
 /** Whether a backup has noticed a reset that is not settled yet. */
 export const hasOpenNote = (notes: readonly ResetNote[]): boolean =>

@@ -2,6 +2,7 @@
 // It builds their options, opens their backup store, and prints their report. It also has the report of `kdr recover
 // complete-loss`, which lists what was not restored.
 
+import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
 import { leaseStore, type ReadLeaseOwner } from '../../backup/read/read-leases.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
@@ -25,7 +26,7 @@ import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { AdviceLayout } from '../output/next.ts'
-import { formatLabelledValues, joinWithLimit, wrapListItem } from '../output/text.ts'
+import { formatLabelledValues, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
@@ -210,11 +211,13 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   }
 }
 
-/** Collects the report of a rebuilt cluster, which names what was not restored. */
+/** Collects the report of a rebuilt cluster, which names what was not restored, and says whether backups run. */
 export const createRebuildReporter = (columns: number) => {
   let restoreReport: Spelt<RestoreReport> | null = null
   let hasUnacceptedShortfall = false
+  let backups: { readonly target: unknown; readonly detail: string } | undefined
   const sink: EventSink = (event) => {
+    if (event.type === 'step.settled' && event.step === BACKUPS_STEP_ID) backups = event
     if (event.type === 'run.finished')
       hasUnacceptedShortfall = event.verdict?.shortfalls.some(({ accepted }) => !accepted) === true
     if (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID)
@@ -227,8 +230,14 @@ export const createRebuildReporter = (columns: number) => {
     lines: (): readonly string[] => {
       const items = getReport()?.notRestored ?? []
       const lines = items.flatMap(({ what, why }) => wrapListItem(`${what}: ${why}`, columns))
-      return lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]
+      return [
+        ...(lines.length === 0 ? [] : ['', 'The cluster is back, but the restore is INCOMPLETE', ...lines]),
+        ...(backups === undefined ? [] : ['', ...wrapText(`Backups: ${backups.detail}`, columns)]),
+      ]
     },
-    json: (run: object) => ({ ...run, ...omitUndefined({ notRestored: getReport()?.notRestored }) }),
+    json: (run: object) => ({
+      ...run,
+      ...omitUndefined({ notRestored: getReport()?.notRestored, backups: backups?.target }),
+    }),
   }
 }

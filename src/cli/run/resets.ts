@@ -213,8 +213,8 @@ const tryNoteReset = (target: NoteTarget, ifOpen: 'noticed' | null): Promise<Clu
   return raceAbort(noteReset(target, ifOpen, signal), signal).catch(() => null)
 }
 
-/** Tells other machines if this run has undone a reset. */
-export const noteRestore = async (target: NoteTarget, { outcome, exit }: RunResult): Promise<void> => {
+/** Tells other machines if these were the last topics that a reset had taken. A whole restore writes its own note. */
+export const noteTopicRestore = async (target: NoteTarget, { outcome, exit }: RunResult): Promise<void> => {
   if (target.world.write !== null && isRunFinal({ outcome, exitCode: EXIT_CODES[exit].code }))
     await tryNoteReset(target, null)
 }

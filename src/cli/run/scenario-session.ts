@@ -31,7 +31,6 @@ import type { SessionInvocation } from './approval.ts'
 import { compareWithStore } from './evidence.ts'
 import { openLoadSharing } from './load-sharing.ts'
 import { releaseLeasesOfEndedRun } from './release-leases.ts'
-import { noteRestore } from './resets.ts'
 import { createForecastWatch, shareRestoreRecord } from './restore-records.ts'
 import { withClusterTitle } from './scenario.ts'
 import { openRunSession, type RunSession } from './session.ts'
@@ -125,7 +124,6 @@ const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: Runbook
     }
     const result = await use(await loadRunbook(entry, sources), { ...world, lock: loadSharing?.lock ?? world.lock })
     await shareRestoreRecord(invocation, backup.store, result.run)
-    await noteRestore({ invocation, world, chosen: chooseStoreByLocation(invocation, backup.store) }, result)
     await releaseLeasesOfEndedRun(invocation, backup.store, result.run)
     return result
   } finally {

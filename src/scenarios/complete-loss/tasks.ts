@@ -30,6 +30,7 @@ import {
   startApplications,
   stopApplications,
 } from '../../steps/rebuild/applications.ts'
+import { checkBackupsContinue, findNewerFolders } from '../../steps/rebuild/backups.ts'
 import {
   acceptLossSinceBackup,
   checkBackupCoverage,
@@ -59,6 +60,7 @@ import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/rest
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { compareFeatureLevels } from '../../steps/restore/features.ts'
 import { deleteReturnedFiller, loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import { noteFinishedRestore } from '../../steps/restore/note-restore.ts'
 import {
   explainClosedSchemas,
   letConnectRead,
@@ -179,6 +181,7 @@ const wireRestore = (
   // The decisions about the backup, the applications and the new cluster.
   const chosenBackup = chooseBackupChain(options, open)
   const coverage = checkBackupCoverage(options, open)
+  const newerFolders = findNewerFolders(options.name, openStore)
   const applications = discoverApplications(applicationOrder.map(({ name }) => name))
   const newBrokers = recordNewBrokers()
 
@@ -208,6 +211,7 @@ const wireRestore = (
   const topicOrder = decideRestoreOrder(restore, fenceInputs)
   const stages = planWatchedStages(guarded, { order: topicOrder, clients }, fenceInputs)
   const { main, result } = stages
+  const restoreNote = noteFinishedRestore(result, openStore)
 
   const openStage = (stage: WatchedStage) => [
     stage.verified.step,
@@ -252,11 +256,12 @@ const wireRestore = (
   return {
     checkLoss: [...(rebuild?.compareDisks === 'all' ? [inspectLeftClaims()] : []), lossCheck.step],
     chooseBackup: chosenBackup.step,
-    checkCoverage: coverage.step,
+    checkCoverage: [coverage.step, newerFolders.step],
     acceptLoss: acceptLossSinceBackup({
       lost: lossCheck,
       chosen: chosenBackup,
       coverage,
+      newerFolders,
       toTime: options.toTime,
       checkStillLost,
     }),
@@ -314,6 +319,7 @@ const wireRestore = (
         ...listUnrestoredUsers(saved, now),
         ...listUnrestoredSettings(saved, now),
       ]),
+      restoreNote.step,
       expireOldRecords(result),
       checkStillStopped(),
     ],
@@ -343,6 +349,7 @@ const wireRestore = (
         health,
         problems,
       ),
+      checkBackupsContinue(restore, openStore, restoreNote),
       showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),
       requireApplicationsBack(applications, problems),

@@ -39,6 +39,7 @@ import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restor
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import type { StillLostCheck } from './applications.ts'
+import { describeNewerFolders, type NewerFolders } from './backups.ts'
 import { type OldDiskInputs, resolveOldDisks, resolveServingCluster } from './old-disks.ts'
 
 interface CompleteLoss {
@@ -411,13 +412,21 @@ interface AcceptLossInputs {
   readonly lost: Decision<CompleteLoss>
   readonly chosen: Decision<ChosenBackup>
   readonly coverage: Decision<RebuildCoverage>
+  readonly newerFolders: Decision<NewerFolders>
   readonly toTime: number | null
   readonly checkStillLost: StillLostCheck
 }
 
 const ACCEPT_LOSS_ID = 'accept-loss'
 
-export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime, checkStillLost }: AcceptLossInputs): Step =>
+export const acceptLossSinceBackup = ({
+  lost,
+  chosen,
+  coverage,
+  newerFolders,
+  toTime,
+  checkStillLost,
+}: AcceptLossInputs): Step =>
   act<AcceptedLossWindow>({
     id: ACCEPT_LOSS_ID,
     title: 'Accept the loss of records written after the backup',
@@ -430,7 +439,10 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime, checkSti
       headline: summarizeWindowLoss(target, coverage.value().emptied),
       partitions: listLostPartitions(target),
       allPartitions: true,
-      statement: describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
+      statement: [
+        ...describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
+        ...describeNewerFolders(newerFolders.value()),
+      ],
       challenge: formatWindowLength(target),
     }),
     resolve: async (world) => {

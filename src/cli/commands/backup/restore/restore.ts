@@ -42,7 +42,7 @@ import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { openLoadSharing } from '../../../run/load-sharing.ts'
 import { releaseLeasesOfEndedRun } from '../../../run/release-leases.ts'
-import { noteRestore } from '../../../run/resets.ts'
+import { noteTopicRestore } from '../../../run/resets.ts'
 import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
 import {
   buildRehearsalDeps,
@@ -284,7 +284,7 @@ const openRestoreSession = async (
       await Promise.allSettled([store.close(), world.close()])
     }
 
-    const scenario = buildRestoreRunbook(source, sharing)
+    const scenario = buildRestoreRunbook(source, sharing, async () => ({ store }))
     return { world, session, scenario, findInterrupted, settlePods, close }
   } catch (error) {
     await store.close()
@@ -313,7 +313,8 @@ const coordinateRestore = async (
     const result = await work({ ...opened, scenario: forecast.watch(opened.scenario) })
     await opened.settlePods()
     await shareRestoreRecord(invocation, options.store, result.run)
-    if (options.topicPrefix === null) await noteRestore({ invocation, world: opened.world, chosen }, result)
+    if (options.topicPrefix === null && options.topics.length > 0)
+      await noteTopicRestore({ invocation, world: opened.world, chosen }, result)
     await releaseLeasesOfEndedRun(invocation, options.store, result.run)
     return opened.session.finish(result)
   } finally {

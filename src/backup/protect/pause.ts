@@ -1,0 +1,102 @@
+// Decides when the pause of kdr protect after the loss of a cluster is over. The note of a finished restore ends it.
+// Without such a note, the cluster must have the records and groups of its last backup again. That covers restores by
+// an older kdr, from a copy of the store, or of one topic after another.
+import { advise, type Message } from '../../model/advice.ts'
+import { type Instant, minutes, parseInstant, plural } from '../../units.ts'
+import type { BackupPlan } from '../create/backup-plan.ts'
+import { findLoadingTopics } from '../create/loading-topics.ts'
+import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import { getOriginal } from '../read/links.ts'
+import type { RestoreNote } from '../resets/notes.ts'
+import { type ClusterExtent, computeRestoredEnds, listUnrestoredTopics } from './lost-cluster.ts'
+import type { OpenedTopics } from './opened-topics.ts'
+
+/**
+ * How long kdr stays paused after a restore without a note has loaded the records, waiting for the consumer groups to
+ * reappear. A restore sets their offsets last, and may leave some groups out.
+ */
+const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
+
+/** Why the pause goes on. */
+interface PauseReason {
+  readonly lacking: string
+  readonly isLoading: boolean
+  readonly opened: OpenedTopics | null
+}
+
+export class LossPause {
+  /** The last backup before the loss. */
+  readonly backup: BackupManifest
+  readonly #loss: string
+  readonly #before: ClusterExtent
+  /** For each topic, the sum of its partitions' end offsets that it must reach to count as restored without a note. */
+  readonly #restoredEnds: ReadonlyMap<string, number>
+  readonly #groups: readonly string[]
+  /** The ids of the topics that kdr has seen a restore load. */
+  readonly #seenLoading = new Set<string | null | undefined>()
+  /** Since when all topics have their records again, or null if they do not. */
+  #loadedAt: Instant | null = null
+
+  constructor(backup: BackupManifest, chain: readonly ArchiveManifest[], before: ClusterExtent, loss: string) {
+    this.backup = backup
+    this.#loss = loss
+    this.#before = before
+    this.#restoredEnds = computeRestoredEnds(chain)
+    this.#groups = chain.at(-1)?.consumer_groups ?? []
+  }
+
+  /** Whether the note is about a restore after this loss, and the cluster still has the topics that it restored. */
+  #matches({ at, formerClusterId, clusterId, topics }: RestoreNote, cluster: ClusterExtent): boolean {
+    const before = this.#before
+    const isOwnData = formerClusterId === before.clusterId || topics.some(({ name }) => before.topics.has(name))
+    // Topics keep their ids if only the brokers' disks are lost. Then only the time tells this restore from an old one.
+    const hasNewIds =
+      clusterId !== before.clusterId ||
+      topics.every(({ name, id }) => id !== null && id !== before.topics.get(name)?.id)
+    const isIntact = topics.every(({ name, id, end = 0 }) => {
+      const topic = cluster.topics.get(name)
+      return end === 0 || (topic?.id === id && (topic.end ?? -1) >= end)
+    })
+    return isOwnData && isIntact && (hasNewIds || at > parseInstant(this.backup.date))
+  }
+
+  /** Returns why the pause goes on, or null if it is over. `notes` are those with the cluster's present id. */
+  judge(plan: BackupPlan, cluster: ClusterExtent, notes: readonly RestoreNote[], now: Instant): PauseReason | null {
+    const getId = (topic: string) => cluster.topics.get(topic)?.id
+    const loading = findLoadingTopics(plan.metadata.topics)
+    for (const topic of loading) if (getId(topic)) this.#seenLoading.add(getId(topic))
+
+    const note = notes.find((each) => this.#matches(each, cluster))
+    const pending = note && new Set(note.restore.pending)
+    const short = listUnrestoredTopics(this.#restoredEnds, cluster).filter((topic) => pending?.has(topic) ?? true)
+    const unfinished = [...loading].find((topic) => this.#restoredEnds.has(topic) && (pending?.has(topic) ?? true))
+    this.#loadedAt = short.length === 0 && unfinished === undefined ? (this.#loadedAt ?? now) : null
+
+    const findLack = (): string | null => {
+      if (unfinished !== undefined) return `the restore of ${unfinished} is not finished`
+      if (this.#loadedAt === null) return `records are missing in ${plural(short.length, 'topic')}, such as ${short[0]}`
+      if (pending?.size === 0 || Math.abs(now - this.#loadedAt) > RESTORED_GROUPS_TIMEOUT_MS) return null
+      const present = new Set(plan.groups.map(({ group }) => group))
+      const group = this.#groups.find((one) => !present.has(one))
+      return group === undefined ? null : `group ${group} is missing`
+    }
+    const lacking = findLack()
+    if (lacking === null) return null
+
+    // A topic whose load has ended is open even if it ends early, as it does with new offsets or --to-time.
+    const closed = new Set([...short.filter((topic) => !this.#seenLoading.has(getId(topic))), ...loading])
+    const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !closed.has(topic))
+    const hasOldTopic = topics.some((topic) => this.#restoredEnds.has(topic))
+    const opened = hasOldTopic ? { after: getOriginal(this.backup).name, topics, cluster } : null
+    return { lacking, isLoading: unfinished !== undefined, opened }
+  }
+
+  describe({ lacking, isLoading }: PauseReason, resumeCommand: Message): Message {
+    const wayOut = isLoading
+      ? advise`To protect the cluster as it is now: ${resumeCommand}`
+      : advise`A restore by kdr 0.5.0 or older may not end the pause. If your restore has finished, or to protect the
+          cluster as it is now, run ${resumeCommand}`
+    return advise`paused, so that ${this.backup.name} stays the latest backup: ${this.#loss}.
+      kdr continues after a restore of all topics (${lacking}). ${wayOut}`
+  }
+}

@@ -1,0 +1,141 @@
+// The step that records a finished restore in the backup store. Its note ends the pause of kdr protect, and tells
+// other machines that the cluster has its data again. The records are restored by then, so a store that refuses the
+// note only leaves a to-do.
+import { isSavedCopy } from '../../backup/read/chain-ids.ts'
+import { type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
+import { isUserTopic } from '../../backup/resets/states.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
+import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
+import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { minutes, parseInstant, seconds } from '../../units.ts'
+import { findTargetExtent, openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
+
+export type StoreOpener = () => Promise<{ readonly store: BackupStore }>
+
+const STORE_TIMEOUT_MS = seconds(30)
+
+/** Uses the store for work that must not hold up a recovery, even if the store is down. */
+export const useStoreBriefly = <T>(
+  { clock }: ReadWorld,
+  openStore: StoreOpener,
+  use: (store: BackupStore, signal: AbortSignal) => Promise<T>,
+): Promise<T> => {
+  const signal = clock.deadline(STORE_TIMEOUT_MS)
+  return raceAbort(
+    openStore().then(({ store }) => use(store, signal)),
+    signal,
+  )
+}
+
+export const formatBackupCommand = ({ options }: Pick<RestoreContext, 'options'>): Message =>
+  kdr('backup', 'create', '--store', options.store)
+
+interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerClusterId'> {
+  readonly topics: readonly { readonly name: string; readonly id: string | null; readonly end: number }[]
+  readonly pending: readonly string[]
+}
+
+const resolveFinishedRestore = async (
+  restore: RestoreContext,
+  openStore: StoreOpener,
+  world: ReadWorld,
+): Promise<StepResolution<FinishedRestore>> => {
+  const [{ options }, plan] = [restore, restore.plan.value()]
+  const manifest = (await openChosenChain(restore, world, world.clock.deadline(minutes(10)))).archives.at(-1)?.manifest
+  if (!restoresData(restore) || options.topicPrefix !== null || manifest === undefined || isSavedCopy(manifest))
+    return { nothing: 'this restore does not bring back the cluster' }
+
+  const now = await world.survey(['partitions', 'contents'])
+  if (!hasFacts(now, 'partitions', 'clusterId')) return explainUnread(now, 'partitions', 'clusterId')
+  // The operator may have skipped the load and its verification.
+  const isShort = plan.partitions.some((each) => {
+    const extent = findTargetExtent(now, each)
+    return extent !== null && extent.end < each.base + BigInt(each.records)
+  })
+  if (isShort) return { nothing: 'the restore is not finished' }
+
+  const partitions = groupBy(plan.partitions, ({ target }) => target)
+  const restored = new Set(plan.topics.map(({ target }) => target))
+  const topics = [...restored].filter(isUserTopic).map((name) => ({
+    name,
+    id: now.partitions.value.topic(name)?.id ?? null,
+    end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
+  }))
+  const ids = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id }
+
+  const metadata = await readChosenMetadata(restore, world)
+  const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
+  const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
+  const isSelection = options.topics.length > 0 && pending.length > 0
+  if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0) return { target: { ...ids, topics, pending } }
+
+  // A restore of some topics counts only if an earlier restore has left them for later.
+  const present = { clusterId: ids.clusterId, topics: now.partitions.value.topics }
+  const [earlier] = await useStoreBriefly(world, openStore, (store, signal) =>
+    readRestoreNotes(store, present, signal),
+  ).catch(() => [])
+  if (!earlier?.restore.pending.some((name) => restored.has(name))) return { nothing: 'only some topics are restored' }
+  const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
+  const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
+  return { target: { ...ids, topics: [...kept, ...topics], pending: stillPending } }
+}
+
+/** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
+export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpener | undefined) => {
+  /** `obstacle` says why this restore has not ended the pause of kdr protect. */
+  type Result = { readonly obstacle: string | null }
+  const receipt = createReceipt<Result>()
+
+  const step = perform<FinishedRestore, Result>({
+    id: 'note-restore',
+    title: 'Record the restore in the backup store',
+    why: 'Continuous backups pause when a cluster loses its data. This record lets them continue.',
+    effect: 'probe',
+    guards: [],
+    brief: true,
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    receipt,
+    isRoutine: () => true,
+    resolve: async (world) =>
+      openStore === undefined ? { nothing: 'there is no store' } : resolveFinishedRestore(restore, openStore, world),
+    preview: () => 'write the ids of the cluster and its restored topics to the backup store',
+    act: async (world, { pending, topics, clusterId, formerClusterId }, stepSignal) => {
+      const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
+      const note: RestoreNote = {
+        kind: 'restored',
+        at,
+        by: world.run,
+        lastSeenAt: Math.max(at, backedUpAt),
+        formerClusterId,
+        clusterId,
+        topics: [...topics],
+        restore: { backedUpAt, pending: [...pending] },
+      }
+      const write = async (store: BackupStore, signal: AbortSignal) => {
+        // A resume must not date the note after a later loss.
+        const notes = await readRestoreNotes(store, note, signal)
+        if (!notes.some(({ by }) => by === note.by)) await writeResetNote(store, note, signal)
+        return pending.length === 0 ? null : `the records of ${joinTruncated(pending)} are not restored yet`
+      }
+      const describeFailure = (error: unknown) =>
+        `kdr could not record the restore in the store (${errorMessage(error)})`
+      const writing = useStoreBriefly(world, openStore as StoreOpener, write)
+      return { obstacle: await writing.catch(unlessAborted(stepSignal, describeFailure)) }
+    },
+    summary: ({ obstacle }) => obstacle ?? 'the backup store has a record of this restore',
+    followUps: () => (receipt.value?.obstacle ? [adviseOnPause(restore, receipt.value.obstacle)] : []),
+  })
+  return { step, getResult: () => receipt.value }
+}
+
+export const adviseOnPause = (restore: Pick<RestoreContext, 'options'>, obstacle: string) => ({
+  text: `continuous backups may stay paused, because ${obstacle}. To let them continue with the cluster as it is`,
+  command: formatBackupCommand(restore),
+})

@@ -14,6 +14,9 @@ import type { Millis } from '../../units.ts'
 import { buildLoginScript, buildPrintLoginCommand, type ToolLogin } from './access/secrets.ts'
 import type { KubeClient } from './client.ts'
 
+/** The annotation with the number of replicas that a workload had before kdr scaled it to 0. */
+export const SAVED_REPLICAS_ANNOTATION = 'kdr.dev/replicas'
+
 /** What a command needs to know of a node, as kdr last read it. */
 export interface KubectlNode {
   readonly container: string | null
@@ -139,6 +142,13 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         return format(`scale ${kind} ${name} --replicas=${replicas}`)
       return format(
         `patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`,
+      )
+    },
+    startApplication: (application, replicas) => {
+      const [name, kind, namespace = kubectl.namespace] = application.split('/').reverse()
+      const patch = { metadata: { annotations: { [SAVED_REPLICAS_ANNOTATION]: null } }, spec: { replicas } }
+      return createKubectlFormatter({ ...kubectl, namespace })(
+        `patch ${kind} ${name} --type merge -p ${shellQuote(JSON.stringify(patch))}`,
       )
     },
     restart: formatPodDeletion,

@@ -1,5 +1,6 @@
 // Finds the applications that use a cluster, scales them to 0 for a rebuild, and scales them up again. These are Schema
 // Registry, Connect, the workloads that the configuration names, and those whose settings have a broker's address.
+
 import {
   PatchStrategy,
   setHeaderOptions,
@@ -15,7 +16,7 @@ import type { ManagingTool } from '../../../model/node.ts'
 import type { KafkaApplication } from '../../../model/rebuild.ts'
 import { deletesClaimsWhenScaled, formatRetainCommand } from '../claim-retention.ts'
 import { KDR_FIELD_MANAGER, type KubeClient } from '../client.ts'
-import { getKubectlScope, type KubectlScope } from '../kubectl-commands.ts'
+import { getKubectlScope, type KubectlScope, SAVED_REPLICAS_ANNOTATION } from '../kubectl-commands.ts'
 import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
 import { combineManagingTools, detectDeployingTool, detectKnownOperator, toOwnerChainLink } from '../read/owners.ts'
@@ -187,9 +188,6 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
     return null
   }
 }
-
-/** The annotation with the number of replicas that a workload had before kdr scaled it to 0. */
-export const SAVED_REPLICAS_ANNOTATION = 'kdr.dev/replicas'
 
 export const getSavedReplicas = ({ metadata }: KubeWorkloadObject): number | null => {
   const count = Number(metadata?.annotations?.[SAVED_REPLICAS_ANNOTATION])

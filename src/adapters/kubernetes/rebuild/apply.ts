@@ -1,11 +1,12 @@
 // Applies the user's own manifests as `kubectl apply` does: it creates a missing object, patches an existing one,
 // and records the manifest on the object for the next `kubectl apply`. Server-side apply would refuse manifests that
 // kubectl takes, such as a variable set twice.
+
 import type { V1Deployment, V1StatefulSet, V1StatefulSetSpec } from '@kubernetes/client-node'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { getKubeStatusBody, type KubeClient } from '../client.ts'
 import { releaseManagedFields } from '../field-managers.ts'
-import { formatClientKubectl } from '../kubectl-commands.ts'
+import { formatClientKubectl, SAVED_REPLICAS_ANNOTATION } from '../kubectl-commands.ts'
 import { IDENTITY_ANNOTATION } from '../lease.ts'
 import {
   addLastApplied,
@@ -24,7 +25,7 @@ import {
   toKubectlJson,
 } from '../objects.ts'
 import type { RoleSelectors } from '../read/roster.ts'
-import { getSavedReplicas, SAVED_REPLICAS_ANNOTATION } from './applications.ts'
+import { getSavedReplicas } from './applications.ts'
 import { badDeploymentError } from './manifests.ts'
 import { countFormerPods, isClusterWorkload } from './statefulsets.ts'
 

@@ -63,6 +63,10 @@ const readLines = (store: RunStore, run: string): readonly JournalLine[] => {
   }
 }
 
+/** Reads the journals of all runs of these scenarios. */
+export const readJournalsOf = (store: RunStore, scenarios: readonly string[]): readonly (readonly JournalLine[])[] =>
+  store.list().flatMap((run) => (scenarios.some((each) => isRunOfScenario(run, each)) ? [readLines(store, run)] : []))
+
 /** Lists the abandoning runs. Those of one run are in their order, even if the clocks of two machines differ. */
 export const listAbandonAttempts = (store: RunStore): readonly AbandonAttempt[] =>
   store

@@ -68,6 +68,11 @@ export const GUARDS = {
     refuses: 'deleting or loading a topic that a running consumer or producer uses',
     force: 'yes',
   },
+  PRODUCERS: {
+    name: 'running-producers',
+    refuses: 'deleting a topic of an abandoned restore while it gets records, or after its DENY ACLs were removed',
+    force: null,
+  },
   'still-stopped': {
     name: 'still-stopped',
     refuses: 'a load or a switch while an application runs that kdr has stopped',

@@ -1,7 +1,13 @@
 // Stops a run before and after each of its changes, abandons it, and recovers again. The cluster must end as after one
 // undisturbed run, also if `kdr runs abandon` itself is killed. abandon-cases.ts lists the incidents.
+
 import { expect } from 'vitest'
-import { type AbandonOptions, findAbandonment, listAbandonAttempts } from '../../src/engine/abandonment.ts'
+import {
+  type AbandonOptions,
+  findAbandonment,
+  listAbandonAttempts,
+  readJournalsOf,
+} from '../../src/engine/abandonment.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
@@ -88,11 +94,12 @@ export const composeAbandon = async (
   { sources = NO_SCENARIO_SOURCES, options }: Pick<AbandonIncident, 'sources' | 'options'> = {},
 ): Promise<RunDeps<AbandonOptions>> => {
   const readAgain = () => readJournal(deps.store.find(run)).lines
+  const readRuns = (scenarios: readonly string[]) => readJournalsOf(deps.store, scenarios)
   const lock = await deps.lock.inspect(await deps.ports.platform.identity(deps.interrupt.signal))
   const earlierRuns = listAbandonAttempts(deps.store).flatMap((each) => (each.options.run === run ? [each.id] : []))
   return {
     ...deps,
-    scenario: buildAbandonRunbook({ id: run, lines: readAgain(), readAgain }, sources),
+    scenario: buildAbandonRunbook({ id: run, lines: readAgain(), readAgain, readRuns }, sources),
     options: { run, earlierRuns, topics: null, producersStopped: false, ...options },
     approver: createDrillApprover(true),
     takeOver: lock?.holder.run ?? null,

@@ -19,6 +19,15 @@ export const SAVED_COPY_CHAIN_PREFIX = 'saved-'
 export const isSavedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =>
   chain.sequence === 0 && chain.id.startsWith(SAVED_COPY_CHAIN_PREFIX)
 
+export const ABANDONED_COPY_CHAIN_PREFIX = `${SAVED_COPY_CHAIN_PREFIX}abandoned-`
+
+/**
+ * Returns whether `kdr runs abandon` has saved this copy. It has records that the operator no longer wants, so kdr never
+ * appends it to a topic unasked.
+ */
+export const isAbandonedCopy = ({ chain }: Pick<BackupManifest, 'chain'>): boolean =>
+  chain.id.startsWith(ABANDONED_COPY_CHAIN_PREFIX)
+
 /** The form of a chain id: `RANDOM.GENERATION.AFTER_GENERATION.AFTER_SEQUENCE[.FORMER_CLUSTER_ID]`. */
 const CHAIN_ID_PATTERN = /^[0-9a-f]+\.(\d{1,15})\.(\d{1,15})\.(\d{1,15})(?:\.(.+))?$/
 

@@ -1,5 +1,6 @@
 // Finds the backups of a topic that was deleted, recreated or written to by mistake. Topics of the same name with
 // different ids are incarnations. Each one lasts for a period, so kdr bisects the backups and opens only a few of them.
+
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listClusterHistory } from '../choose/history.ts'
@@ -8,6 +9,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
+import { isAbandonedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import type { ReadLease } from '../read/read-leases.ts'
@@ -59,7 +61,7 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
     ...listing.damaged.map(({ name, why }) => [name, why] as const),
     ...linkBackups(listing).broken,
   ])
-  const clusterBackups = listClusterHistory(listing.backups, clusterId)
+  const clusterBackups = listClusterHistory(listing.backups, clusterId).filter((backup) => !isAbandonedCopy(backup))
   const backups = clusterBackups.filter(({ name }) => !unusable.has(name))
   // A merged archive and the last backup in it restore the same moment, which is lost only if both are unusable.
   const usableMoments = new Set(backups.map((backup) => getOriginal(backup).name))

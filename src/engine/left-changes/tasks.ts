@@ -89,7 +89,11 @@ const toPartitionItem = ({ topic, partition }: TopicPartition) => ({
 
 const reorderReplicas: Rule<readonly Election[]> = (ledger, elections) => {
   const recorded = ledger
-    .listResults<{ readonly endangered?: readonly Assigned[] }>('record-replicas', 'compare-replicas', 'compare-stopped-replicas')
+    .listResults<{ readonly endangered?: readonly Assigned[] }>(
+      'record-replicas',
+      'compare-replicas',
+      'compare-stopped-replicas',
+    )
     .flatMap(({ endangered = [] }) => endangered)
   const firstOrders = new Map(recorded.toReversed().map((each) => [formatPartition(each), each.assigned]))
   const items = elections.flatMap(({ reordered, assigned, ...at }) => {
@@ -166,10 +170,15 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   ...forTasks(['stop-remains', 'stop-to-clear', 'stop-crash-loop', 'hold-brokers', 'hold-missing-pods'], {
     begun: stopNodes,
   }),
-  ...forTasks(['stop-member', 'stop-foreign-member', 'stop-empty-member', 'stop-controllers', 'stop-broker', 'stop-sets'], {
-    begun: stopNodes,
+  ...forTasks(
+    ['stop-member', 'stop-foreign-member', 'stop-empty-member', 'stop-controllers', 'stop-broker', 'stop-sets'],
+    {
+      begun: stopNodes,
+    },
+  ),
+  ...forTasks(['start-broker', 'start-stopped-broker', 'start-member', 'start-member-again', 'start-controllers'], {
+    done: startNodes,
   }),
-  ...forTasks(['start-broker', 'start-stopped-broker', 'start-member', 'start-member-again', 'start-controllers'], { done: startNodes }),
   ...forTasks(['restart-registry', 'restart-for-import'], RESTART),
   // This id restarts a node in the recovery of the registry, and starts applications in a rebuild.
   'start-registry': {
@@ -247,7 +256,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'leave-import': { done: (ledger) => ledger.remove('import-mode', 'all') },
 
   'fence-clients': { begun: (ledger, fence: Fence) => ledger.add('fence', listFenced(fence)) },
-  ...forTasks([...inStages('lift-fence'), 'last-lift-fence'], {
+  ...forTasks([...inStages('lift-fence'), 'last-lift-fence', 'abandon-lift-fence'], {
     done: (ledger, fence: Fence) => ledger.remove('fence', listFenced(fence)),
   }),
   'delete-topics': { begun: addTopics('deleted-topics') },
@@ -279,6 +288,10 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   ...forTasks(['manage-topics', 'manage-expiring-topics', 'manage-kept-topics', 'manage-kept-expiring-topics'], {
     done: removeTopics('unmanaged-topics', 'suspended-retention'),
   }),
+  ...forTasks(['abandon-manage-kept-topics', 'abandon-manage-kept-expiring-topics'], {
+    done: removeTopics('unmanaged-topics'),
+  }),
+  ...forTasks(['abandon-keep-topics', 'abandon-reset-settings'], { done: removeTopics('loading-topics') }),
 
   'fence-source': { begun: addTopics('write-block', 'source') },
   'fence-target': { begun: addTopics('write-block', 'target') },

@@ -13,7 +13,7 @@ const step = defineNumberedSteps<AbandonTasks>()
 
 const ABANDON_STEPS = [
   step('check-run', 'Check what the run has left', ABANDON, (t) => [t.checkRun, t.findTopics]),
-  step('settle-topics', 'Keep or delete the unfinished topics', ABANDON, (t) => [t.saveTopics, t.settleTopics]),
+  step('settle-topics', 'Keep or delete the unfinished topics', ABANDON, (t) => [t.settleTopics]),
   step('undo-changes', 'Undo the temporary changes', ABANDON, (t) => [t.undoChanges]),
   step('close-run', 'Close the run', ABANDON, (t) => [t.closeRun]),
 ]
@@ -26,7 +26,7 @@ export const buildAbandonRunbook = (run: AbandonedRun, sources: ScenarioSources)
   objectives: { rto: 0, rpoRecords: 0 },
   abandons: run.id,
   joinsIncident: run.lines.some((line) => 'earlierRuns' in line),
-  aspects: ['contents', 'rights', 'declarations'],
+  aspects: ['contents', 'rights', 'clients', 'declarations'],
   outline: toOutline(ABANDON_STEPS),
   steps: (options) => arrangeTasks(ABANDON_STEPS, wireAbandon(run, options, sources)),
 })

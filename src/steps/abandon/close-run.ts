@@ -10,6 +10,8 @@ export interface AbandonedRun {
   /** Its journal, as the command has read it before it took the lock. */
   readonly lines: readonly JournalLine[]
   readonly readAgain: () => readonly JournalLine[]
+  /** Reads the journals of all known runs of these scenarios. */
+  readonly readRuns: (scenarios: readonly string[]) => readonly (readonly JournalLine[])[]
 }
 
 const BUDGET = { expected: seconds(1), deadline: minutes(2) }

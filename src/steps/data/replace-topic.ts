@@ -51,7 +51,7 @@ import {
 export const LIVE_TOPIC_ASPECTS = ['partitions', 'contents'] as const
 
 /** Counts the offsets that the topic has gained since its copy was saved. With empty `ends`, every offset counts. */
-const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: SavedCopy['ends']): number =>
+export const countUnsaved = ({ extents }: Pick<LiveTopic, 'extents'>, ends: SavedCopy['ends']): number =>
   sumBy(extents.entries(), ([partition, { start, end }]) =>
     Math.max(0, Number(end - maxOffset(start, ends[partition] ?? 0n))),
   )
@@ -260,7 +260,11 @@ const checkReplaced = (now: Survey, { topic, id }: ReplacedTopic): StepProgress 
  * Deletes the topic, and waits until its id is gone. Waiting for its name to disappear would not work, because a client
  * can recreate the topic at once.
  */
-const deleteTopicById = async (world: WriteWorld, { topic, id }: ReplacedTopic, signal: AbortSignal): Promise<void> => {
+export const deleteTopicById = async (
+  world: WriteWorld,
+  { topic, id }: ReplacedTopic,
+  signal: AbortSignal,
+): Promise<void> => {
   const finished = new AbortController()
   const waiting = AbortSignal.any([signal, finished.signal])
   const readId = async () => (await world.backup.topics([topic], waiting)).topics[0]?.id
@@ -296,6 +300,14 @@ const readTopicExtents = async ({ backup, kafka }: WriteWorld, topic: string, si
   return { id: found.id, extents: ends.map((end, partition) => ({ start: starts[partition] ?? 0n, end })) }
 }
 
+export const readExtentsBeforeDeletion = (world: WriteWorld, topic: string, signal: AbortSignal) =>
+  retry(world.clock, () => readTopicExtents(world, topic, signal), {
+    when: (error) => error instanceof KdrError,
+    every: seconds(1),
+    timeout: seconds(20),
+    signal,
+  })
+
 /** How often kdr tries again when a client recreates the topic first, through auto.create.topics.enable. */
 const MAX_REPLACE_ATTEMPTS = 5
 
@@ -314,12 +326,7 @@ export const replaceTopic = async (
   let replaced = target
   for (let attempt = 1; attempt <= MAX_REPLACE_ATTEMPTS; attempt += 1) {
     // Read the offsets again. The safety checks have watched for producers for over a second, so their offsets are old.
-    const live = await retry(world.clock, () => readTopicExtents(world, topic, signal), {
-      when: (error) => error instanceof KdrError,
-      every: seconds(1),
-      timeout: seconds(20),
-      signal,
-    })
+    const live = await readExtentsBeforeDeletion(world, topic, signal)
     if (live !== null) {
       // A topic with another id was created since, so none of its records is saved.
       if (live.id !== replaced.id) replaced = { topic, id: live.id, ends: [] }

@@ -24,6 +24,7 @@ import {
   getStoredPartition,
   openStoredPartitions,
   type RestoreContext,
+  type StoredPartitions,
   toStepId,
   toTargetPartition,
   VERIFY_STEP_ID,
@@ -35,7 +36,7 @@ import { describeTopicMismatches } from './topics.ts'
 type WatchWorld = Parameters<ClientWriteWatch['check']>[1]
 
 /** Returns, for each partition, the offset of its first record at or after `time`, or -1 if it has none. */
-const readFirstOffsetsSince = async (
+export const readFirstOffsetsSince = async (
   world: WatchWorld,
   plans: readonly PartitionRestorePlan[],
   time: Instant,
@@ -80,13 +81,13 @@ interface GrownPartition {
  * 2. A record is newer than every record of the backup.
  * 3. The last record differs from the one that the backup has for that offset.
  */
-const findMixedPartitions = async (
-  restore: RestoreContext,
+export const findMixedPartitions = async (
+  backupPartitions: StoredPartitions,
+  toTime: Instant | null,
   world: WatchWorld,
   grown: readonly GrownPartition[],
   signal: AbortSignal,
 ): Promise<readonly GrownPartition[]> => {
-  const backupPartitions = await openStoredPartitions(restore, world, signal)
   /** Returns the partitions that have a record with a timestamp of at least `time` before the offset `getLimit`. */
   const filterByTimestamp = async (
     rows: readonly GrownPartition[],
@@ -122,12 +123,7 @@ const findMixedPartitions = async (
   await mapConcurrently(toCompare, computeCompareConcurrency(backupPartitions.values()), async (row) => {
     const { plan, end } = row
     const [expected, actual] = await Promise.all([
-      readBackupRecord(
-        getStoredPartition(backupPartitions, plan),
-        Number(end - 1n - plan.base),
-        restore.options.toTime,
-        signal,
-      ),
+      readBackupRecord(getStoredPartition(backupPartitions, plan), Number(end - 1n - plan.base), toTime, signal),
       readTargetRecord(world.backup, toTargetPartition(plan), end - 1n, signal),
     ])
     if (expected === null || actual === null || !isSameRecordContent(expected, actual)) mixed.push(row)
@@ -172,7 +168,9 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
     })
     if (grown.length === 0) return
 
-    exclude(...unique((await findMixedPartitions(stage, world, grown, signal)).map(({ plan }) => plan.target)))
+    const stored = await openStoredPartitions(stage, world, signal)
+    const mixed = await findMixedPartitions(stored, stage.options.toTime, world, grown, signal)
+    exclude(...unique(mixed.map(({ plan }) => plan.target)))
     for (const { plan, end } of grown) checkedUpTo.set(plan, end)
   }
 

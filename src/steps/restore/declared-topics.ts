@@ -224,13 +224,20 @@ const planRestoredReturns =
     })
   }
 
-/** Plans the return of topics that survived on their volumes. Throws `not-seen` if their settings cannot be read. */
-const planKeptReturns: ReturnPlanner = async (now, declared) =>
-  listUnmanagedTopics(declared).map((topic) => {
-    const planned = planLiveReturn(now, declared, topic)
-    if (planned === null) throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
-    return planned
-  })
+/** Returns the test that chooses topics in one survey. */
+type TopicSelector = (now: Survey) => (topic: string) => boolean
+
+/** Plans the return of topics by their present settings. Throws `not-seen` if those cannot be read. */
+const planKeptReturns =
+  (select: TopicSelector): ReturnPlanner =>
+  async (now, declared) =>
+    listUnmanagedTopics(declared)
+      .filter(select(now))
+      .map((topic) => {
+        const planned = planLiveReturn(now, declared, topic)
+        if (planned === null) throw new KdrError(`the settings of ${topic} could not be read`, { code: 'not-seen' })
+        return planned
+      })
 
 /** Builds the step that returns the topics whose declared settings delete no record. */
 const manageHarmlessTopics = (id: string, planReturns: ReturnPlanner): Step =>
@@ -306,12 +313,12 @@ export const manageTopics = (restore: RestoreContext, { isRebuilt = false } = {}
 ]
 
 /**
- * Returns the steps that give the topics back to their operator after a cluster was rebuilt on its surviving volumes.
- * Nothing is restored in that case.
+ * Returns the steps that give topics back to their operator as they are: after a cluster was rebuilt on its surviving
+ * volumes, or when a restore is abandoned.
  */
-export const manageKeptTopics = (): readonly Step[] => [
-  manageHarmlessTopics('manage-kept-topics', planKeptReturns),
-  manageExpiringTopics('manage-kept-expiring-topics', planKeptReturns),
+export const manageKeptTopics = (idPrefix = '', select: TopicSelector = () => () => true): readonly Step[] => [
+  manageHarmlessTopics(`${idPrefix}manage-kept-topics`, planKeptReturns(select)),
+  manageExpiringTopics(`${idPrefix}manage-kept-expiring-topics`, planKeptReturns(select)),
 ]
 
 /** Returns the planned topics that their operator manages again but has not reconciled yet. */

@@ -462,7 +462,11 @@ const lookupCache = new WeakMap<ReadonlySet<string>, AclLookup>()
 /**
  * Judges whether the fence protects a topic, from its ACLs and from whether it has grown since the fence was raised.
  */
-const describeFence = ({ obstacle, ownPrincipals, written }: RaisedFence, now: Survey, topic: string): FenceState => {
+const describeFence = (
+  { obstacle, ownPrincipals, written }: FenceReceipt & Pick<RaisedFence, 'written'>,
+  now: Survey,
+  topic: string,
+): FenceState => {
   const acls = getAccessPart(now, 'acls')
   if (!acls.known) return { isFenced: false, why: obstacle ?? `ACLs could not be read: ${acls.why}`, principals: [] }
   const lookUp =
@@ -474,6 +478,10 @@ const describeFence = ({ obstacle, ownPrincipals, written }: RaisedFence, now: S
   const ends = { endAtFence: end, endNow: sumTopicEnds(now, topic), hasUnexplainedRecords: !isExplained }
   return judgeTopicFence({ acls: lookUp('TOPIC', topic), ownPrincipals, obstacle, ...ends })
 }
+
+/** Judges a topic by its ACLs alone. The caller must find out whether its records come from kdr's own load. */
+export const describeFenceAcls = (fence: FenceReceipt, now: Survey, topic: string): FenceState =>
+  describeFence({ ...fence, written: [{ topic, end: sumTopicEnds(now, topic), isExplained: true }] }, now, topic)
 
 /** Returns the steps that raise the fence, and the functions with which later steps inspect and lift it. */
 export const createClientFence = (source: FenceSource) => {

@@ -81,7 +81,7 @@ export const readClusterId = async (
   signal: AbortSignal,
 ): Promise<string | null> => (await backup.topics([], signal)).clusterId
 
-const buildSharedLoadPorts = (world: LoadWorld, { markers }: ShardedLoadSetup): ShardedLoadPorts => ({
+export const buildSharedLoadPorts = (world: LoadWorld, { markers }: ShardedLoadSetup): ShardedLoadPorts => ({
   markers,
   clock: world.clock,
   cluster: (signal) => readClusterId(world, signal),

@@ -74,7 +74,8 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { topics = open?.options.topics ?? null, producersStopped = false, dryRun } = invocation.options
   const options: AbandonOptions = { run: past.run, earlierRuns: attempts.map(({ id }) => id), topics, producersStopped }
 
-  // The same command continues an attempt that was cut off. Another choice of topics needs a new run.
-  const isRepeat = open !== undefined && open.options.topics === topics && !dryRun
+  // The same command continues an attempt that was cut off. Another choice of topics needs a new run. So does a
+  // deletion, because its resume would confirm that the producers are stopped.
+  const isRepeat = open !== undefined && open.options.topics === topics && topics !== 'delete' && !dryRun
   return executeAbandon(invocation, history, options, isRepeat ? readRunSummary(history.store, open.id) : undefined)
 }

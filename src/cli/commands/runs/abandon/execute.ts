@@ -1,9 +1,11 @@
 // Executes `kdr runs abandon` as a new run, a dry run or a resume: it opens the cluster and the backups of the run to
 // give up, takes that run's lock, and prints the result.
+
 import { readRestoreRun } from '../../../../backup/restore/restore-run.ts'
 import { teamLockedError } from '../../../../backup/runs/sharing.ts'
 import { omitUndefined } from '../../../../collections.ts'
 import type { AbandonOptions } from '../../../../engine/abandonment.ts'
+import { readJournalsOf } from '../../../../engine/abandonment.ts'
 import { explainChangedTarget } from '../../../../engine/changed-target.ts'
 import { rehearse } from '../../../../engine/rehearsal.ts'
 import type { RunState } from '../../../../engine/run-state.ts'
@@ -130,7 +132,8 @@ export const executeAbandon = (
     const session = await openRunSession(invocation, world, dryRun, { sink: () => {}, lines: () => [], json })
     const execute = async (sources: ScenarioSources) => {
       const readAgain = () => readRunSummary(history.store, past.run).lines
-      const scenario = buildAbandonRunbook({ id: past.run, lines: past.lines, readAgain }, sources)
+      const readRuns = (scenarios: readonly string[]) => readJournalsOf(history.store, scenarios)
+      const scenario = buildAbandonRunbook({ id: past.run, lines: past.lines, readAgain, readRuns }, sources)
       if (dryRun) return rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
 
       session.recall(attempt?.lines ?? [])

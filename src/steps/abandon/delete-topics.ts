@@ -1,0 +1,246 @@
+// The tasks of `kdr runs abandon --topics delete`:
+// 1. `saveTopics` saves the topics whose records may be nowhere else.
+// 2. `deleteTopics` deletes the topics that the restore has created and not opened.
+// 3. `requireTopicsDeleted` stops the run if the operator has not confirmed that the producers are stopped.
+//
+// No task relies on the result of an earlier one. Each reads the cluster and the store, so a resume may begin anywhere.
+
+import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
+import { type Guard, inspect, perform, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { describeUnwatchedTopics } from '../../judgement/guards/clients.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
+import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
+import type { Survey } from '../../model/survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { WriteWorld } from '../../ports/world.ts'
+import { PROJECTED_SOURCE, projectPart } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import {
+  countUnsaved,
+  deleteTopicById,
+  projectDeletion,
+  readExtentsBeforeDeletion,
+  saveCopy,
+} from '../data/replace-topic.ts'
+import {
+  type CopySources,
+  type DeletableTopic,
+  getAbandonedCopyPrefix,
+  resolveDeletableTopics,
+  STORE_READ_TIMEOUT_MS,
+} from './copies.ts'
+import { type AbandonedRestore, explainUnfenced, findRestoredTopics, listTopicNames, TOPIC_ASPECTS } from './restore.ts'
+
+interface Deletion {
+  readonly topics: readonly DeletableTopic[]
+}
+
+const BUDGET = { expected: minutes(1), deadline: STORE_READ_TIMEOUT_MS }
+const REQUIRE_DELETED_ID = 'abandon-require-deleted'
+const PARALLEL_DELETIONS = 8
+
+const formatNames = (topics: readonly { readonly topic: string }[]): string => joinTruncated(listTopicNames(topics), 10)
+
+const adviseStoppingProducers = ({ run }: AbandonedRestore, topics: readonly string[]): Message =>
+  advise`stop the producers of ${joinTruncated(topics, 10)}, then confirm that with
+    ${asNext(kdr('runs', 'abandon', run, '--topics', 'delete', '--producers-stopped'))}`
+
+const describeUnsaved = (topics: readonly string[]): string =>
+  `the backup store lacks some records of ${joinTruncated(topics, 10)}`
+
+/** Refuses while a topic grows or has an open transaction, whatever the ACLs or the operator say. */
+const noProducersGuard = (restore: AbandonedRestore): Guard<Deletion> =>
+  defineGuard({
+    name: 'PRODUCERS',
+    needs: ['clients'],
+    check: (now, target) => {
+      const topics = listTopicNames(target.topics)
+      const written = listTopicNames(now.clients.value.written).filter((topic) => topics.includes(topic))
+      const unwatched = describeUnwatchedTopics(now, { topics, groups: [] })
+      const exposed = listTopicNames(
+        target.topics.filter(
+          ({ topic, unfenced }) => unfenced === null && explainUnfenced(restore, now, topic) !== null,
+        ),
+      )
+      const refuse = (because: string, names: readonly string[]) =>
+        names.length === 0 ? null : buildRefusal('PRODUCERS', because, names, adviseStoppingProducers(restore, names))
+      return [
+        refuse('a producer still writes', written),
+        unwatched === null ? null : buildUnknownRefusal('PRODUCERS', unwatched, []),
+        refuse('kdr no longer sees DENY ACLs that keep producers out', exposed),
+      ]
+    },
+  })
+
+/** Refuses unless each topic is still the one that the restore created, and the store has all its records. */
+const savedGuard = (restore: AbandonedRestore): Guard<Deletion> =>
+  defineGuard({
+    name: 'SAVED',
+    needs: ['contents', 'partitions'],
+    check: (now, { topics }) => {
+      const found = findRestoredTopics(restore, now)
+      if (!('target' in found))
+        return buildUnknownRefusal('SAVED', 'the offsets of the topics could not be read', listTopicNames(topics))
+      const present = new Map(found.target.present.map((each) => [each.topic, each]))
+      const unsaved = topics.flatMap(({ topic, id, ends }) => {
+        const { live, stays } = present.get(topic) ?? {}
+        return live === undefined || (stays === null && live.shape.id === id && countUnsaved(live, ends) === 0)
+          ? []
+          : [topic]
+      })
+      if (unsaved.length === 0) return null
+      return buildRefusal('SAVED', describeUnsaved(unsaved), unsaved, adviseStoppingProducers(restore, unsaved))
+    },
+  })
+
+const lacksCopy = ({ needsCopy, copy }: DeletableTopic): boolean => needsCopy !== null && copy === null
+
+const saveTopics = (restore: AbandonedRestore, sources: CopySources): Step =>
+  perform<Deletion, { readonly name: string; readonly records: number }>({
+    id: 'abandon-save-topics',
+    title: 'Save the topics before their deletion',
+    brief: true,
+    why: 'Some of their records may be in no backup. kdr deletes nothing that the store lacks.',
+    effect: 'probe',
+    aspects: TOPIC_ASPECTS,
+    guards: [noProducersGuard(restore)],
+    budget: BUDGET,
+    resolve: async (world) => {
+      const found = await resolveDeletableTopics(world, restore, sources)
+      if (!('target' in found)) return found
+      const topics = found.target.filter(lacksCopy)
+      return topics.length === 0 ? { nothing: 'the store has all their records' } : { target: { topics } }
+    },
+    preview: ({ topics }) => ({
+      sentence: `back up ${formatNames(topics)} into the store`,
+      changes: unique(compact(topics.map(({ needsCopy }) => needsCopy))),
+    }),
+    act: async (world, { topics }, signal) => {
+      const chainId = `${getAbandonedCopyPrefix(restore)}${world.clock.randomHex(8)}`
+      const { name, records } = await saveCopy(
+        world,
+        sources.openStore,
+        { topics: listTopicNames(topics), chainId },
+        signal,
+      )
+      return { name, records }
+    },
+    // The topics stay the same, but count as predicted from here on. See `assumeSaved`.
+    expect: (now) => projectPart(now, 'contents', (contents) => contents),
+    summary: ({ name, records }, { topics }) =>
+      `${plural(records, 'record')} of ${formatNames(topics)} saved as ${name}`,
+  })
+
+/** A dry run has saved nothing, so it assumes a copy that ends where the topic ends. */
+const assumeSaved = ({ contents }: Survey, each: DeletableTopic): DeletableTopic => {
+  if (!contents.known || contents.by !== PROJECTED_SOURCE) return each
+  const extents = contents.value.topics.get(each.topic)?.partitions ?? []
+  return { ...each, ends: extents.map((extent) => (extent.known ? extent.value.end : 0n)) }
+}
+
+/** Deletes one topic. Returns false if it has got a record since the guards ran, and therefore stays. */
+const deleteIfSaved = async (world: WriteWorld, target: DeletableTopic, signal: AbortSignal): Promise<boolean> => {
+  const live = await readExtentsBeforeDeletion(world, target.topic, signal)
+  if (live === null || live.id !== target.id) return true
+  if (countUnsaved(live, target.ends) > 0) return false
+  await deleteTopicById(world, target, signal)
+  return true
+}
+
+const describeDeletion = (
+  { chosen, fence }: AbandonedRestore,
+  topics: readonly DeletableTopic[],
+): readonly string[] => {
+  const saved = topics.filter(({ needsCopy }) => needsCopy !== null)
+  const unsaved = topics.filter(({ needsCopy }) => needsCopy === null)
+  const open = topics.filter(({ unfenced }) => unfenced !== null)
+  return compact([
+    unsaved.length > 0 && `${formatNames(unsaved)}: empty, or only records of ${chosen?.name ?? 'the backup'}`,
+    ...Array.from(
+      groupBy(saved, ({ copy }) => copy),
+      ([copy, same]) => `${formatNames(same)}: ${copy === null ? 'kdr saves the records first' : `saved as ${copy}`}`,
+    ),
+    'Kafka also deletes the offsets that groups have in these topics',
+    fence.obstacle === null && 'the DENY ACLs stay until the next rebuild has restored the topics',
+    open.length > 0 &&
+      `you confirm that the producers of ${formatNames(open)} are stopped (${open[0]?.unfenced}): ` +
+        'a record that arrives during the deletion is lost',
+  ])
+}
+
+const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Step =>
+  perform<Deletion, number>({
+    id: 'abandon-delete-topics',
+    title: 'Delete the topics of the unfinished restore',
+    brief: true,
+    why: 'A restore with other choices needs empty topics. It would otherwise mix its records with these.',
+    effect: 'delete',
+    recheckOnResume: true,
+    aspects: TOPIC_ASPECTS,
+    guards: [noProducersGuard(restore), savedGuard(restore)],
+    budget: BUDGET,
+    challenge: ({ topics }) => (topics.length === 1 ? formatNames(topics) : String(topics.length)),
+    needsConfirmation: ({ topics }) => !producersStopped && topics.some(({ unfenced }) => unfenced !== null),
+    confirmationRequestedBy: REQUIRE_DELETED_ID,
+    resolve: async (world) => {
+      const found = await resolveDeletableTopics(world, restore, sources)
+      if (!('target' in found)) return found
+      const now = await world.survey([])
+      return { target: { topics: found.target.map((each) => assumeSaved(now, each)) } }
+    },
+    preview: ({ topics }, commands) => ({
+      sentence: `delete ${plural(topics.length, 'topic')}: ${formatNames(topics)}`,
+      changes: describeDeletion(restore, topics),
+      commands: topics.slice(0, 5).map(({ topic }) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
+    }),
+    act: async (world, { topics }, signal) => {
+      const grown: string[] = []
+      let done = 0
+      await mapConcurrently(topics, PARALLEL_DELETIONS, async (each) => {
+        if (await deleteIfSaved(world, each, signal)) done += 1
+        else grown.push(each.topic)
+        world.reportProgress({ detail: 'deleting', measure: { done, total: topics.length, unit: 'topics' } })
+      })
+      if (grown.length === 0) return done
+      const hint = adviseStoppingProducers(restore, grown)
+      throw new KdrError(describeUnsaved(grown), { code: 'records-unsaved', exit: 'stopped', hint })
+    },
+    expect: (now, { topics }) => projectDeletion(now, listTopicNames(topics)),
+    summary: (count) => `${plural(count, 'topic')} deleted`,
+  })
+
+const requireTopicsDeleted = (restore: AbandonedRestore): Step =>
+  inspect<null>({
+    id: REQUIRE_DELETED_ID,
+    title: 'Check that the topics are deleted',
+    why: 'Without working DENY ACLs, only a person can know that no producer will write during the deletion.',
+    aspects: TOPIC_ASPECTS,
+    budget: { expected: seconds(2), deadline: minutes(10) },
+    resolve: async (world) => {
+      const found = findRestoredTopics(restore, await world.survey(TOPIC_ASPECTS))
+      if (!('target' in found)) return found
+      const left = found.target.present.filter(({ stays }) => stays === null)
+      if (left.length === 0) return { target: null }
+      return {
+        blocked:
+          `kdr has not deleted ${formatNames(left)}, because producers may still write there. ` +
+          'By resuming this run, you confirm that they are stopped',
+        hint: adviseStoppingProducers(restore, listTopicNames(left)),
+        secondFailure: true,
+      }
+    },
+    isRoutine: () => true,
+    summary: () => 'they are deleted',
+  })
+
+export const listDeletionTasks = (
+  restore: AbandonedRestore,
+  sources: CopySources,
+  producersStopped: boolean,
+): readonly Step[] => [
+  saveTopics(restore, sources),
+  deleteTopics(restore, sources, producersStopped),
+  requireTopicsDeleted(restore),
+]

@@ -1,0 +1,178 @@
+// Compares the topics in the journal of an unfinished restore with the cluster, to find out which of them
+// `kdr runs abandon` may delete or has to open.
+
+import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import {
+  matchRunTopic,
+  RESTORE_KINDS,
+  type RestoreRun,
+  type RunTopic,
+  readRestoreRun,
+  readRestoreRuns,
+} from '../../backup/restore/restore-run.ts'
+import { unique } from '../../collections.ts'
+import { readAbandonAttempt } from '../../engine/abandonment.ts'
+import type { JournalLine } from '../../engine/journal.ts'
+import type { StepResolution } from '../../engine/step.ts'
+import type { FenceNames } from '../../judgement/client-fence.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
+import type { Survey } from '../../model/survey.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { findLiveTopic, isInLoadMode, type LiveTopic } from '../data/find-topic.ts'
+import { indexTopicPlans } from '../restore/context.ts'
+import { describeFenceAcls } from '../restore/fence.ts'
+import type { FenceReceipt } from '../restore/raise-fence.ts'
+import { refuseRegistryTopic } from '../restore/schemas.ts'
+import type { AbandonedRun } from './close-run.ts'
+
+export const KEEP_TOPICS_ID = 'abandon-keep-topics'
+export const TOPIC_ASPECTS = ['partitions', 'contents', 'rights', 'registry'] as const
+
+export interface AbandonedRestore extends RestoreRun {
+  readonly startedAt: Instant
+  readonly fence: FenceNames & FenceReceipt
+  /** The topics that the run has replaced because clients came first. They may have the records of those clients. */
+  readonly replaced: ReadonlySet<string>
+  /** The topics in which the run has found records that its fence should have kept out. */
+  readonly breached: ReadonlySet<string>
+  /** The topics that an earlier `kdr runs abandon` of this run has begun to open. */
+  readonly kept: ReadonlySet<string>
+  /** The groups of the backup, each with the topics that it reads. */
+  readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
+  readonly connectTopics: readonly string[]
+}
+
+/** Returns the targets of a task. An older release may have written fewer fields. */
+const listTargets = <T>(lines: readonly JournalLine[], type: 'step.intent' | 'step.settled', step: string) =>
+  lines.flatMap((line) => (line.type === type && line.step === step ? [(line.target ?? {}) as Partial<T>] : []))
+
+const readFence = (lines: readonly JournalLine[], { takenOver }: RestoreRun): AbandonedRestore['fence'] => {
+  const plan = listTargets<FenceNames & { doubt: string | null }>(lines, 'step.settled', 'plan-fence').at(-1)
+  const raised = listTargets<FenceReceipt>(lines, 'step.settled', 'record-fence').at(-1)
+  return {
+    topics: (plan?.topics ?? []).filter((topic) => !takenOver.has(topic)),
+    groups: plan?.groups ?? [],
+    ownPrincipals: raised?.ownPrincipals ?? [],
+    obstacle: raised === undefined ? 'the restore has set no DENY ACLs' : (raised.obstacle ?? plan?.doubt ?? null),
+  }
+}
+
+/** Returns null if the run is no restore. The result lacks the topics that a later restore has taken over. */
+export const readAbandonedRestore = ({ id, lines, readRuns }: AbandonedRun): AbandonedRestore | null => {
+  const own = readRestoreRun(lines)
+  if (own === null) return null
+  const others = readRuns(RESTORE_KINDS).filter(
+    ([first]) => first?.type === 'run.started' && first.run !== id && first.identity === own.identity,
+  )
+  const restore = readRestoreRuns([...others, lines]).find(({ run }) => run === id) ?? own
+  const abandons = readRuns([ABANDON_RUNBOOK_ID])
+    .filter((each) => readAbandonAttempt(each)?.options.run === id)
+    .flat()
+
+  type Names = Record<'topics' | 'unfenced', readonly string[]>
+  type Order = { groups: AbandonedRestore['readers']; connect: { outside: readonly string[] } }
+  const replacements = listTargets<Names>(lines, 'step.intent', 'written-replace-topics')
+  const order = listTargets<Order>(lines, 'step.settled', 'order-topics').at(-1)
+  const clients = listTargets<Pick<AbandonedRestore, 'readers'>>(lines, 'step.settled', 'find-clients').at(-1)
+  return {
+    ...restore,
+    startedAt: parseInstant(lines[0]?.at ?? ''),
+    fence: readFence(lines, restore),
+    replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
+    breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
+    kept: new Set(listTargets<Names>(abandons, 'step.intent', KEEP_TOPICS_ID).flatMap(({ topics = [] }) => topics)),
+    readers: order?.groups ?? clients?.readers ?? [],
+    connectTopics: order?.connect?.outside ?? [],
+  }
+}
+
+/** A topic whose records the restore leaves out has its final settings at once, and is never closed to clients. */
+const listLoadedTopics = ({ topics, options }: RestoreRun): readonly RunTopic[] =>
+  options.what === 'metadata' ? [] : [...topics.values()].filter(({ isWithoutRecords }) => !isWithoutRecords)
+
+export const hasChangedTopics = (restore: RestoreRun): boolean =>
+  listLoadedTopics(restore).some(({ state }) => state !== 'planned')
+
+/** Whether the run has changed a topic that it has not opened, so that the operator must say what becomes of it. */
+export const needsTopicChoice = (restore: RestoreRun): boolean =>
+  listLoadedTopics(restore).some(({ state }) => state !== 'planned' && state !== 'open')
+
+/** Why kdr does not delete a topic. */
+export const REASONS_TO_STAY = {
+  opened: 'they were opened to clients',
+  'not-created': 'the restore has not created them',
+  unproven: 'the journal does not prove that the restore has created them',
+  registry: 'a running Schema Registry uses them',
+  other: 'they were created again since the restore',
+  untouched: 'the restore has not changed them',
+} as const
+
+export interface RestoredTopic {
+  readonly topic: string
+  readonly journalled: RunTopic
+  readonly plan: TopicRestorePlan
+  readonly live: LiveTopic
+  /** Why kdr must not delete it, or null if it may. */
+  readonly stays: keyof typeof REASONS_TO_STAY | null
+}
+
+export interface RestoredTopics {
+  readonly present: readonly RestoredTopic[]
+  /** The topics of the plan that the cluster lacks. */
+  readonly absent: readonly string[]
+}
+
+/** Returns why clients may be able to write to the topic, or null if DENY ACLs keep them out. */
+export const explainUnfenced = ({ fence, breached }: AbandonedRestore, now: Survey, topic: string): string | null => {
+  const { isFenced, why } = describeFenceAcls(fence, now, topic)
+  if (!isFenced) return why
+  return breached.has(topic) ? BREACHED_FENCE : null
+}
+
+export const BREACHED_FENCE = 'a client has written in spite of the DENY ACLs'
+
+const findReasonToStay = (
+  restore: AbandonedRestore,
+  now: Survey,
+  journalled: RunTopic,
+  live: LiveTopic,
+): RestoredTopic['stays'] => {
+  const { name, state, origin } = journalled
+  if (state === 'planned') return 'untouched'
+  const match = matchRunTopic(journalled, { id: live.shape.id, hasLoadMarker: isInLoadMode(live) })
+  if (match === 'other') return live.shape.id === journalled.formerId ? 'untouched' : 'other'
+  if (state === 'open' || restore.kept.has(name)) return 'opened'
+  if (origin !== 'created') return 'not-created'
+  if (match === 'unknown') return 'unproven'
+  const isUsed = refuseRegistryTopic(now, name, '') !== null && explainUnfenced(restore, now, name) !== null
+  return isUsed ? 'registry' : null
+}
+
+/** Finds the topics of the restore in a survey with `TOPIC_ASPECTS`. */
+export const findRestoredTopics = (restore: AbandonedRestore, now: Survey): StepResolution<RestoredTopics> => {
+  if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
+  const [present, absent]: [RestoredTopic[], string[]] = [[], []]
+  for (const journalled of listLoadedTopics(restore)) {
+    const { name: topic } = journalled
+    const [found, plan] = [findLiveTopic(now, topic), restore.plan && indexTopicPlans(restore.plan).get(topic)]
+    if (!('target' in found)) return found
+    const live = found.target
+    if (live === null) absent.push(topic)
+    else if (plan)
+      present.push({ topic, journalled, plan, live, stays: findReasonToStay(restore, now, journalled, live) })
+  }
+  const unplanned = restore.plan === null ? restore.fence.topics : []
+  return {
+    target: {
+      present,
+      absent: unique([...absent, ...unplanned.filter((name) => !now.contents.value.topics.has(name))]),
+    },
+  }
+}
+
+/** Whether this is the topic that the restore has worked on. */
+export const isChangedByRun = ({ stays }: RestoredTopic): boolean => stays !== 'other' && stays !== 'untouched'
+
+export const listTopicNames = (topics: readonly { readonly topic: string }[]): readonly string[] =>
+  topics.map(({ topic }) => topic)

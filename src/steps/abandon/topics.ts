@@ -1,0 +1,212 @@
+// Builds the tasks with which `kdr runs abandon` keeps or deletes the topics of an unfinished restore. This file has
+// the first and the last of them, which say what the restore has left and what remains to be done.
+
+import { adviseOnCopy, listAbandonedCopies } from '../../backup/recover/saved-copies.ts'
+import { formatRetentionCommand } from '../../backup/restore/options.ts'
+import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
+import { hasUnlimitedRetention } from '../../backup/restore/topic-configs.ts'
+import { compact, groupBy, joinTruncated } from '../../collections.ts'
+import type { AbandonOptions } from '../../engine/abandonment.ts'
+import { inspect, type Step } from '../../engine/step.ts'
+import { onKdrError } from '../../errors.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { MAX_INSTANT, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { isInLoadMode } from '../data/find-topic.ts'
+import { FIND_ABANDONED_TOPICS_ID } from '../restore/abandoned-rebuild.ts'
+import { findTopicOverrides } from '../restore/context.ts'
+import { manageKeptTopics } from '../restore/declared-topics.ts'
+import { liftLeftoverFence } from '../restore/fence.ts'
+import type { AbandonedRun } from './close-run.ts'
+import type { CopySources } from './copies.ts'
+import { listDeletionTasks } from './delete-topics.ts'
+import { keepTopics, resetUnloadedTopics } from './keep-topics.ts'
+import {
+  type AbandonedRestore,
+  findRestoredTopics,
+  hasChangedTopics,
+  isChangedByRun,
+  listTopicNames,
+  needsTopicChoice,
+  REASONS_TO_STAY,
+  type RestoredTopic,
+  readAbandonedRestore,
+  TOPIC_ASPECTS,
+} from './restore.ts'
+import { stopWorkers } from './stop-workers.ts'
+
+type Choice = AbandonOptions['topics']
+
+const BUDGET = { expected: seconds(2), deadline: minutes(10) }
+
+const describeTopics = (topics: readonly RestoredTopic[]): string =>
+  Array.from(
+    groupBy(topics.filter(isChangedByRun), ({ stays }) => (stays === 'opened' ? 'open to clients' : 'unfinished')),
+    ([state, same]) => `${state}: ${joinTruncated(listTopicNames(same), 10)}`,
+  ).join('; ') || 'the cluster has no topic of the restore'
+
+/** The next rebuild recognises the cluster by the id that this task journals. */
+const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
+  inspect<{ readonly clusterId: string | null; readonly summary: string }>({
+    id: FIND_ABANDONED_TOPICS_ID,
+    title: 'Find the topics of the restore',
+    brief: true,
+    why: 'The journal says which topics the run has created and opened. Their ids show whether they are still the same.',
+    budget: BUDGET,
+    resolve: async (world) => {
+      if (choice === null && needsTopicChoice(restore))
+        return {
+          blocked: `run ${restore.run} has left unfinished topics`,
+          hint: 'add --topics keep to open them as they are, or --topics delete to start again',
+        }
+      const now = await world.survey()
+      const clusterId = valueOrSafeChoice(now.clusterId, null)
+      // The cluster may not even be built yet.
+      if (!hasChangedTopics(restore)) return { target: { clusterId, summary: 'the restore has changed no topic' } }
+
+      const found = findRestoredTopics(restore, now)
+      if (!('target' in found)) return found
+      const listed = await world.backup.topics(found.target.absent, world.clock.deadline(BUDGET.deadline))
+      const hidden = listed.missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
+      if (hidden !== undefined)
+        return { unknown: `kdr cannot tell whether ${hidden.topic} exists: ${hidden.error}`, hint: kdr('doctor') }
+      return { target: { clusterId: listed.clusterId, summary: describeTopics(found.target.present) } }
+    },
+    summary: ({ summary }) => summary,
+  })
+
+/** Names the topics with records of the restore that kdr has not deleted, each with the command that replaces it. */
+const adviseOnRemainingTopics = ({ options, chosen, kind }: AbandonedRestore, topics: readonly RestoredTopic[]) => {
+  const { topicPrefix, store } = options
+  const backup = kind === 'topic' ? options.name : (chosen?.name ?? options.name)
+  const remaining = topics.filter(
+    (each) => isChangedByRun(each) && (each.journalled.mayHaveRecords || each.stays === 'opened'),
+  )
+  return [...groupBy(remaining, ({ stays }) => stays)].flatMap(([reason, same]): readonly FollowUp<Message>[] => {
+    if (reason === null) return []
+    const text = `kdr has not deleted these topics, because ${REASONS_TO_STAY[reason]}`
+    const isSchemas = ({ topic }: RestoredTopic) => reason === 'registry' || topic === '_schemas'
+    const [schemas, others] = [same.filter(isSchemas), same.filter((each) => !isSchemas(each))]
+    const flags = [
+      ...others.flatMap(({ plan }) => ['--topic', plan.topic]),
+      ...(topicPrefix ? ['--topic-prefix', topicPrefix] : []),
+    ]
+    return compact([
+      others.length > 0 && {
+        text: `${text}. To replace them, which deletes what clients have written, stop their clients and run this with your new choices`,
+        topics: listTopicNames(others),
+        command: kdr('backup', 'restore', backup, 'all', '--existing', 'recreate', ...flags, '--store', store),
+      },
+      schemas.length > 0 && {
+        text: `${text}. To add the schemas that are missing`,
+        topics: listTopicNames(schemas),
+        command: kdr('recover', 'schema-registry', '--backup', backup),
+      },
+    ])
+  })
+}
+
+/** Names the copies that the restore and this command have saved. */
+const adviseOnCopies = async (
+  world: ReadWorld,
+  { kind, chosen, startedAt, options, topics }: AbandonedRestore,
+  { openStore }: CopySources,
+): Promise<readonly FollowUp<Message>[]> => {
+  const signal = world.clock.deadline(BUDGET.deadline)
+  const { clusterId } = await world.backup.topics([], signal)
+  // A rebuild also answers for the copies of the runs that it has continued.
+  const since = kind === 'complete-loss' && chosen !== null ? Math.min(parseInstant(chosen.date), startedAt) : startedAt
+  const list = async () =>
+    (await listAbandonedCopies((await openStore()).store, { clusterId, since, abandonedAt: MAX_INSTANT }, signal))
+      .filter((copy) => copy.topics.length === 0 || copy.topics.some((topic) => topics.has(topic)))
+      .map((copy) => adviseOnCopy(copy, options.store))
+  return list().catch(
+    onKdrError(signal, ({ message }) => [
+      {
+        text: `look for saved copies of these topics. kdr could not list them (${message})`,
+        command: kdr('backup', 'list', '--store', options.store),
+      },
+    ]),
+  )
+}
+
+const adviseOnRetention = ({ plan, options }: AbandonedRestore, now: Survey): FollowUp<Message> | false => {
+  const topics = listTopicNames(plan?.beyond ?? []).filter((topic) =>
+    hasUnlimitedRetention(findTopicOverrides(now, topic) ?? new Map()),
+  )
+  const text = 'turn retention on again, once the old records may expire'
+  return topics.length > 0 && { text, topics, command: formatRetentionCommand(options) }
+}
+
+const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySources): Step =>
+  inspect<readonly FollowUp<Message>[]>({
+    id: 'abandon-report-topics',
+    title: 'List the saved copies and the topics that stay',
+    why: 'A saved copy may be the only place that has some records of clients.',
+    budget: BUDGET,
+    resolve: async (world) => {
+      const now = await world.survey(TOPIC_ASPECTS)
+      const found = findRestoredTopics(restore, now)
+      if (!('target' in found)) return found
+      const remaining =
+        choice === 'delete' ? adviseOnRemainingTopics(restore, found.target.present) : [adviseOnRetention(restore, now)]
+      return { target: compact([...(await adviseOnCopies(world, restore, sources)), ...remaining]) }
+    },
+    isRoutine: () => true,
+    followUps: (followUps) => followUps,
+    summary: (followUps) => `${plural(followUps.length, 'thing')} to do`,
+  })
+
+/**
+ * Gives topics back to their Kubernetes operator. After `--topics delete`, only finished topics go back: the operator
+ * would create the deleted ones again, and would apply a retention to the half-loaded ones.
+ */
+const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[] =>
+  manageKeptTopics('abandon-', (now) => {
+    // A rebuild leaves every declared topic unmanaged, also those that its backup lacks.
+    if (choice === 'keep' || (choice === null && hasChangedTopics(restore)))
+      return (topic) => restore.topics.has(topic) || (restore.kind === 'complete-loss' && !restore.takenOver.has(topic))
+    const found = findRestoredTopics(restore, now)
+    const present = 'target' in found && restore.kind !== 'complete-loss' ? found.target.present : []
+    const finished = new Set(listTopicNames(present.filter(({ live }) => !isInLoadMode(live))))
+    return (topic) => finished.has(topic)
+  })
+
+/** Lifts the fence, except from the groups that also read a topic which another restore has taken over. */
+const liftFence = ({ fence, topics, readers, takenOver, opened }: AbandonedRestore, choice: Choice): Step => {
+  const waiting = new Set(
+    readers.flatMap((each) => (each.topics.some((one) => takenOver.has(one)) ? [each.group] : [])),
+  )
+  const all = {
+    topics: [...fence.topics, ...topics.keys()],
+    groups: [...fence.groups, ...readers.map(({ group }) => group)].filter((group) => !waiting.has(group)),
+  }
+  // The run may have ended while it lifted the fence of a verified topic.
+  const isAllOpen = choice === null && opened.topics.length > 0
+  return liftLeftoverFence('abandon-lift-fence', () => (choice === 'keep' || isAllOpen ? all : opened))
+}
+
+export const buildTopicTasks = (
+  run: AbandonedRun,
+  { topics: choice, producersStopped }: AbandonOptions,
+  { sharing, ...sources }: CopySources & { readonly sharing?: ShardedLoadSetup },
+): Readonly<Record<'findTopics' | 'settleTopics', readonly Step[]>> => {
+  const restore = readAbandonedRestore(run)
+  if (restore === null) return { findTopics: [], settleTopics: [] }
+  const { shards = 1, pods } = restore.options
+  const isChanged = hasChangedTopics(restore)
+  // Before that, the cluster may not answer, and no task would have work.
+  const hasBegun = restore.plan !== null || restore.fence.topics.length > 0
+  const tasks = compact([
+    isChanged && sharing !== undefined && (shards > 1 || pods !== undefined) && stopWorkers(restore, sharing),
+    isChanged &&
+      choice === 'delete' && [...listDeletionTasks(restore, sources, producersStopped), resetUnloadedTopics(restore)],
+    (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),
+    hasBegun && [...returnTopics(restore, choice), liftFence(restore, choice)],
+    isChanged && reportTopics(restore, choice, sources),
+  ])
+  return { findTopics: [findTopics(restore, choice)], settleTopics: tasks.flat() }
+}

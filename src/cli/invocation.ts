@@ -39,6 +39,8 @@ export interface Invocation<Options = CommonOptions> {
   }
   /** Receives the events of the recovery. A command that runs several recoveries in a row sets this to follow them. */
   readonly onRunEvent?: EventSink
+  /** Such a command also takes over the `Next:` of each run, because only the last one is to be followed. */
+  readonly deferNext?: (format: (label: string) => readonly string[]) => void
 }
 
 export interface CommandSpec {

@@ -217,7 +217,11 @@ describe('schemas that only the backup has', () => {
     const { run, backup, store } = await loseSchemas()
     const next = `Next: kdr recover schema-registry --backup ${backup}`
     expect((await run(20, `${RECOVER} --if-needed`)).text).toContain(next)
-    for (const line of [RECOVER, 'recover']) expect((await run(5, line)).text).toContain(next)
+    for (const line of [RECOVER, 'recover']) {
+      const { text } = await run(5, line)
+      expect(text).toContain(next)
+      expect(text.match(/\bnext:/gi), text).toHaveLength(1)
+    }
     await run(1, 'verify system')
 
     // An unread store does not end the incident, so the restore still belongs to it.
@@ -227,6 +231,15 @@ describe('schemas that only the backup has', () => {
     const { out } = await run(0, `${RECOVER} --backup ${backup} -o json`)
     expect(JSON.parse(out).verdict.incident).toMatchObject({ over: true, earlierRuns: { length: 2 } })
     await run(0, 'recover')
+  })
+
+  it('get one next command from a loop that has run a recovery', async () => {
+    const { kdr, cluster } = await loseSchemas()
+    await cluster.faults.inject('kill-broker', {}, NO_ABORT)
+    await cluster.ports.clock.sleep(30_000)
+    const { text } = await kdr('recover --allow restart,change')
+    expect(text).toMatch(/Running: .*RECOVERED and verified .*Next: kdr recover schema-registry --backup/)
+    expect(text.match(/\bnext:/gi), text).toHaveLength(1)
   })
 
   it('do not keep the registry down if the store is gone', async () => {

@@ -1,13 +1,17 @@
 // The screens of the usual fault of each scenario, kept in the folder `screens` so that a change shows in a diff.
 // `npx vitest run test/simulated/screens.test.ts --update` rewrites them.
 import { describe, expect, it } from 'vitest'
-import type { Approver } from '../../src/engine/interaction.ts'
+import { createGrantApprover } from '../../src/engine/approval.ts'
+import type { RunEvent } from '../../src/engine/events.ts'
+import type { Approver, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
 import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
-import { transcribeDryRun, transcribeRun } from './transcript.ts'
+import { RUNBOOK_CASES } from './runbook-cases.ts'
+import { expectScreenRules } from './screen-rules.ts'
+import { transcribeDryRun, transcribeLog, transcribeRun } from './transcript.ts'
 import { composeBackupRestore, USUAL_RUNS } from './usual-runs.ts'
 
 /** The most lines that a run may leave on the screen, questions included. */
@@ -39,8 +43,8 @@ describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
     await expect(maskMeasurements(lines)).toMatchFileSnapshot(`screens/${id}.txt`)
     expect(lines.length).toBeLessThanOrEqual(LINE_LIMITS[id] ?? Number.POSITIVE_INFINITY)
 
-    const numbers = lines.flatMap((line) => /^\[(\d+)\/\d+\] /.exec(line)?.[1] ?? []).map(Number)
-    expect(numbers).toEqual([...new Set(numbers)].sort((a, b) => a - b))
+    expectScreenRules(lines, events)
+    expectScreenRules(await transcribeLog(events), events)
     const screen = flatten(lines)
     for (const event of events) {
       if (event.type === 'step.settled' && (event.routine !== true || !isHarmlessEffect(event.effect)))
@@ -54,12 +58,56 @@ describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
     const { lines, events } = await transcribeDryRun(await compose())
     await expect(maskMeasurements(lines)).toMatchFileSnapshot(`screens/${id}.dry-run.txt`)
     expect(lines.find((line) => /^(Plan:|\[)/.test(line))).toMatch(/^Plan: /)
+    expectScreenRules(lines, events)
 
     const assumption = lines.findIndex((line) => line.startsWith('From here on'))
     if (events.some((event) => event.type === 'step.preview' && event.projected && event.effect !== 'read'))
       expect(assumption).toBeGreaterThan(0)
     if (assumption > 0) expect(lines.slice(assumption).filter((line) => /^ *now:/.test(line))).toEqual([])
   })
+})
+
+/** Runs, checks the rules on the log, and returns it. `earlier` has the events before a resume. */
+const checkLog = async (
+  deps: RunDeps<unknown>,
+  run: (deps: RunDeps<unknown>) => Promise<RunResult> = executeRun,
+  earlier: readonly RunEvent[] = [],
+) => {
+  const events = earlier.slice(0, 1)
+  const record = (event: RunEvent): void => {
+    deps.events(event)
+    events.push(event)
+  }
+  const result = await run({ ...deps, events: record })
+  const lines = await transcribeLog(events)
+  expectScreenRules(lines, events)
+  return { log: flatten(lines), events, result }
+}
+
+it.each(RUNBOOK_CASES.filter(({ id }) => ['failover-planned', 'failback'].includes(id)))(
+  'keeps the rules in the log of a $id',
+  async ({ open }) => expect((await checkLog(await (await open()).boot())).result.outcome).toBe('recovered'),
+)
+
+it('keeps the rules in a rebuild that lacks its flags, and in one that is declined and resumed', async () => {
+  const { boot } = await RUNBOOK_CASES.find(({ id }) => id === 'complete-loss')!.open()
+  const approving = async (...effects: readonly string[]): Promise<RunDeps<unknown>> => ({
+    ...(await boot()),
+    approver: {
+      needsPlan: true,
+      ask: async ({ effect }) => ({ approved: effects.includes(effect), by: 'operator', answer: '' }),
+    },
+  })
+  const approver = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
+  expect((await checkLog({ ...(await boot()), approver })).log).toMatch(/! stop the clients.*APPROVAL MISSING/)
+
+  const { log, events, result } = await checkLog(await approving('lose-data'))
+  const resume = async (...effects: readonly string[]) =>
+    (await checkLog(await approving(...effects), (deps) => executeRun(deps, result.run), events)).log
+  for (const each of [log, await resume()])
+    expect(each).toMatch(/the answer to "Stop [^"]+" was no; kdr has not changed the cluster/)
+  expect(await resume('stop')).toContain('was no; earlier steps have changed the cluster')
+  expect(await resume('change')).toContain('RECOVERED and verified')
 })
 
 it('shows the title and the detail of every result with -v', async () => {

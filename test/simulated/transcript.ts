@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { createDryRunRenderer } from '../../src/cli/output/dry-run.ts'
-import { createLiveRenderer } from '../../src/cli/output/renderers.ts'
+import { createLiveRenderer, createLogRenderer } from '../../src/cli/output/renderers.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
 import { createPrompter } from '../../src/cli/run/approval.ts'
@@ -66,6 +66,16 @@ export const transcribeRun = async <Options>(deps: RunDeps<Options>, verbose = f
   const result = await executeRun({ ...deps, mode: 'interactive', approver, events: record }).finally(renderer.close)
   printEnding(terminal, events)
   return { lines, events, result }
+}
+
+/** The log that these events leave without a terminal. */
+export const transcribeLog = async (events: readonly RunEvent[]): Promise<readonly string[]> => {
+  const { lines, terminal, style } = await openRecordingTerminal(false)
+  const { sink, close } = createLogRenderer(terminal, style)
+  for (const event of events) sink(event)
+  close()
+  printEnding(terminal, events)
+  return lines
 }
 
 export const transcribeDryRun = async <Options>(deps: RunDeps<Options>, verbose = false) => {

@@ -129,8 +129,7 @@ export class Checklist {
         this.#gate = event.gate
         return this.headings.take()
       case 'step.progress':
-        // Progress without a step number comes from the hidden dry run that works out the plan. It needs no heading.
-        return event.number === undefined || event.elapsedSeconds * 1000 < QUIET_WAIT_MS ? [] : this.headings.take()
+        return this.#formatWaitHeading(event)
       case 'run.finished':
         return this.headings.take()
       case 'todo.foreseen':
@@ -200,6 +199,12 @@ export class Checklist {
       ...this.indent(`${verdict}: ${because}`),
       ...(protects.length === 0 ? [] : this.indent(`protects ${joinWithLimit(protects)}`)),
     ]
+  }
+
+  /** Gives a long wait its heading, below which its result will stand. Progress of a hidden rehearsal has no number. */
+  #formatWaitHeading({ key, number, elapsedSeconds }: RunEventOfType<'step.progress'>): readonly string[] {
+    const lines = number === undefined || elapsedSeconds * 1000 < QUIET_WAIT_MS ? [] : this.headings.take()
+    return lines.length === 0 ? [] : this.announce(key, lines)
   }
 
   #formatStepEvent(event: Extract<RunEvent, { readonly key: string }>): readonly string[] {

@@ -38,11 +38,11 @@ export const describeNextCommand = ({ text }: AdviceRecord, selection: CommandSe
  * Formats the `Next:` lines at the end of a run. If the advice has one `command` to run next, its sentence goes above
  * that as a note.
  */
-export const formatNext = (advice: AdviceRecord, layout: AdviceLayout): readonly string[] => {
-  if (advice.command === null) return formatRepair(advice.text, layout, 'Next: ', '  ')
+export const formatNext = (advice: AdviceRecord, layout: AdviceLayout, label = 'Next'): readonly string[] => {
+  if (advice.command === null) return formatRepair(advice.text, layout, `${label}: `, '  ')
   const note = describeNextCommand(advice, layout.selection)
   return [
     ...(note === null ? [] : wrapText(note, layout.columns, 'Note: ', '  ')),
-    `Next: ${spellCommand(advice.command, layout.selection)}`,
+    `${label}: ${spellCommand(advice.command, layout.selection)}`,
   ]
 }

@@ -342,10 +342,11 @@ export const formatRunNext = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout,
+  label?: string,
 ): readonly string[] => {
   const next =
     readAdvice(finished) ?? (isMeasuredRun(started) ? toAdviceRecord(formatUsualNext(finished, started)) : null)
-  return next === null ? [] : formatNext(next, layout)
+  return next === null ? [] : formatNext(next, layout, label)
 }
 
 /** Formats the verdict of a run for a person, and what is left to do. The lines must not be wrapped again. */
@@ -363,6 +364,7 @@ export const formatRunEnding = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
+  { withNext = true } = {},
 ): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
   // Point to the run's record, unless the next command is its report anyway.
@@ -373,7 +375,7 @@ export const formatRunEnding = (
   return [
     ...formatRunVerdict(finished, started, layout),
     ...wrapLines(record, layout),
-    ...formatRunNext(finished, started, layout),
+    ...(withNext ? formatRunNext(finished, started, layout) : []),
   ]
 }
 

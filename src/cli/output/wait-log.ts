@@ -19,11 +19,14 @@ interface WaitState {
 /** Follows the events of a run, and hands out the progress of the current wait when a line is due. */
 export class WaitLog {
   #wait: { readonly progress: Progress; dueAt: Instant } | null = null
+  #hadLastLineCount = false
 
   follow(event: RunEvent): void {
     if (event.type === 'step.progress') {
       const firstDueAt = Date.parse(event.at) - seconds(event.elapsedSeconds) + QUIET_WAIT_MS
-      const lastDueAt = this.#wait?.progress.key === event.key ? this.#wait.dueAt : 0
+      // Work that stops counting has met an obstacle, such as a dead broker. That cannot wait for the next interval.
+      const hasStalled = this.#hadLastLineCount && event.done === null
+      const lastDueAt = this.#wait?.progress.key === event.key && !hasStalled ? this.#wait.dueAt : 0
       this.#wait = { progress: event, dueAt: Math.max(firstDueAt, lastDueAt) }
     } else if ('key' in event || event.type === 'run.finished') this.#wait = null
   }
@@ -31,6 +34,7 @@ export class WaitLog {
   take(now: Instant): WaitState | null {
     if (this.#wait === null || now < this.#wait.dueAt) return null
     this.#wait.dueAt = now + LOG_INTERVAL_MS
+    this.#hadLastLineCount = this.#wait.progress.done !== null
     return { progress: this.#wait.progress, age: now - Date.parse(this.#wait.progress.at) }
   }
 }

@@ -26,7 +26,7 @@ import {
   type RunRenderer,
   SILENT_RENDERER,
 } from '../output/renderers.ts'
-import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../output/run-messages.ts'
+import { formatPlannedCalls, formatRunEnding, formatRunNext, type RunEventOfType } from '../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
@@ -193,7 +193,9 @@ export const openRunSession = async (
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      printLines(terminal, ['', ...formatRunEnding(quotedErrors.shortenEnding(finishedEvent), started, terminal)])
+      const ending = quotedErrors.shortenEnding(finishedEvent)
+      printLines(terminal, ['', ...formatRunEnding(ending, started, terminal, { withNext: !invocation.deferNext })])
+      invocation.deferNext?.((label) => formatRunNext(ending, started, terminal, label))
     }
     return result.exit
   }

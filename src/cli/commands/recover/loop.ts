@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { compact, omitUndefined } from '../../../collections.ts'
 import type { RunEvent } from '../../../engine/events.ts'
 import { NOTHING_CHANGED_EXITS } from '../../../engine/outcome.ts'
+import { isRunFinal } from '../../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
@@ -17,7 +18,6 @@ import {
   type DiagnosedState,
   findRunEnd,
   hasCompleted,
-  type RecoveryAttempt,
   type RecoveryEnd,
   type RecoveryLoopResult,
   type RecoveryRequest,
@@ -27,7 +27,6 @@ import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { getQuotedErrors } from '../../output/quoted-errors.ts'
-import { formatRunNext, type RunEventOfType } from '../../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import { pickStartFlags, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
@@ -50,6 +49,23 @@ interface LoopSession {
   readonly recover: (invocation: LoopInvocation) => Promise<ExitName>
   /** What each run would have printed for `--output json`. */
   readonly documents: unknown[]
+  /** The advice of the last run, while the loop has yet to find out whether it is the next thing to do. */
+  advice?: { readonly format: (label: string) => readonly string[]; readonly events: readonly RunEvent[] } | undefined
+}
+
+/** Prints the advice of the last run as the one to follow. */
+const printRunAdvice = ({ invocation, advice }: LoopSession): void =>
+  printLines(invocation.terminal, advice?.format('Next') ?? [])
+
+/** Prints what still holds of the last run's advice when a newer diagnosis names the next command. */
+const supersedeRunAdvice = (session: LoopSession): void => {
+  const { invocation, advice } = session
+  const finished = advice?.events.findLast((event) => event.type === 'run.finished')
+  session.advice = undefined
+  if (advice === undefined || finished === undefined) return
+  const hasRepair = finished.verdict?.shortfalls.some(({ repair }) => repair !== undefined)
+  if (finished.advice?.command === null || hasRepair) printLines(invocation.terminal, advice.format('Note'))
+  else if (finished.hint === null && isRunFinal(finished)) printLines(invocation.terminal, advice.format('Report'))
 }
 
 /** Extracts from a diagnosis what the loop needs to decide on the next recovery. */
@@ -106,6 +122,7 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
     resume === null ? formatKdrCommand(nameNextCommand(recoverWords, survey)) : kdr('runs', 'resume', resume)
   // If the cluster has a standby, the last of its choices is the failover.
   const failover = mirror?.choices.at(-1)
+  supersedeRunAdvice(session)
   printNotes(
     session,
     '',
@@ -142,6 +159,9 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
         ? (Object.create(terminal, { json: { value: (each: unknown) => documents.push(each) } }) as Terminal)
         : terminal,
     onRunEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
+    deferNext: (format: (label: string) => readonly string[]) => {
+      session.advice = { format, events }
+    },
   }
 
   const running =
@@ -174,8 +194,6 @@ const describeEnd = (result: RecoveryLoopResult<ViewedState>): string => {
   return hasClientFindings(result) ? 'The servers are healthy, but some clients may not work' : END_TEXTS[result.end]
 }
 
-const findRunStart = ({ events }: RecoveryAttempt) => events.find((event) => event.type === 'run.started') ?? null
-
 /** Returns the advice for the case that a recovery has completed, but the cluster shows the same failure as before. */
 const adviseAfterUselessRun = ({ diagnosis: { fullDisks } }: DiagnosedState): readonly string[] =>
   fullDisks === undefined
@@ -185,15 +203,21 @@ const adviseAfterUselessRun = ({ diagnosis: { fullDisks } }: DiagnosedState): re
         `Next: ${MAKE_ROOM_ADVICE}`,
       ]
 
-/** Whether the run has just printed the options for full disks. They take many lines, so kdr does not repeat them. */
-const hasAdvisedOnFullDisks = ({ advice }: RunEventOfType<'run.finished'>, { diagnosis }: DiagnosedState): boolean =>
-  diagnosis.fullDisks !== undefined && advice?.command === null
+/** Whether the diagnosis says what to do next, instead of the last run. */
+const endsWithDiagnosis = (result: RecoveryLoopResult<ViewedState>): boolean => {
+  const { end, state, attempts } = result
+  const lastAttempt = attempts.at(-1)
+  if (lastAttempt === undefined) return true
+  if (end === 'healthy') return hasClientFindings(result) || state.diagnosis.storedData === 'unread'
+  return end === 'no-progress' ? findRunEnd(lastAttempt) === undefined : end !== 'dry-run'
+}
 
-/** Prints how the loop has ended, so that the last `Next:` on the screen is the one to follow. */
-const printEnding = (
-  { invocation: { terminal }, style }: LoopSession,
-  result: RecoveryLoopResult<ViewedState>,
-): void => {
+/** Prints how the loop has ended, with the only `Next:` of the screen. */
+const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedState>): void => {
+  const {
+    invocation: { terminal },
+    style,
+  } = session
   const { end, state, attempts, loss } = result
   const print = (...lines: readonly Message[]) => {
     for (const line of lines) printWrapped(terminal, line, 'out')
@@ -201,29 +225,22 @@ const printEnding = (
 
   const lastAttempt = attempts.at(-1)
   const finished = lastAttempt && findRunEnd(lastAttempt)
-  // A run that has stopped has already printed what to do next.
-  if (end === 'run-stopped') return
+  if (end === 'run-stopped') {
+    printRunAdvice(session)
+    return
+  }
 
+  const wasUseless = end === 'no-progress' && lastAttempt !== undefined && hasCompleted(lastAttempt)
+  if (wasUseless || endsWithDiagnosis(result)) supersedeRunAdvice(session)
   if (lastAttempt !== undefined) print('')
   print(`${describeEnd(result)}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
   // Print the loss of all runs, unless the last run has just printed the same.
   if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
-    print(`Loss: ${formatLostRecords(loss) ?? 'not known'}`)
+    print(`Loss: ${formatLostRecords(loss) ?? 'not known'} (all runs together)`)
 
-  // If another recovery would not help, the advice depends on how the last run has ended. In other cases, the diagnosis
-  // has the advice.
-  if (end === 'no-progress' && finished !== undefined && lastAttempt !== undefined)
-    if (hasCompleted(lastAttempt)) print(describeState(state), ...adviseAfterUselessRun(state))
-    else if (hasAdvisedOnFullDisks(finished, state))
-      print('Next: follow the advice above; the full disks still need room')
-    else printLines(terminal, formatRunNext(finished, findRunStart(lastAttempt), terminal))
-  else if (
-    lastAttempt === undefined ||
-    hasClientFindings(result) ||
-    (end === 'healthy' && state.diagnosis.storedData === 'unread') ||
-    (end !== 'healthy' && end !== 'dry-run')
-  )
-    printLines(terminal, formatDiagnosis(state.view, style, terminal))
+  if (endsWithDiagnosis(result)) printLines(terminal, formatDiagnosis(state.view, style, terminal))
+  else if (wasUseless) print(describeState(state), ...adviseAfterUselessRun(state))
+  else printRunAdvice(session)
 }
 
 const formatLoopJunit = (result: RecoveryLoopResult<ViewedState>): string =>
@@ -286,6 +303,8 @@ export const runRecoveryLoop = async (
     takeOver: options.takeOver ?? null,
     isDryRun: options.dryRun === true,
   }).catch((error: unknown) => {
+    if (error instanceof KdrError && error.hint) supersedeRunAdvice(session)
+    else printRunAdvice(session)
     throw interruption.acted() ? toErrorAfterChange(error) : error
   })
 

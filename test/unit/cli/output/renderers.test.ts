@@ -268,13 +268,13 @@ describe('the output of a run on a terminal', () => {
         loss: buildLossFinding('leaders', 'test', found),
       })
       expect(shown(lose({}))).toContain('  ✔ done')
-      for (const events of <RunEvent[][]>[
+      const losses: RunEvent[][] = [
         [lose({ partitions: { 'orders-0': 3 } })],
         [lose({ doubts: ['a disk is unread'] })],
         [{ ...change, shortfalls: [shortfall('not-restored', 'a topic')] }],
         [{ ...task, type: 'step.intent', effect: 'lose-data', target: null, preview }, change],
-      ])
-        expect(shown(...events)).toContain('  ! done')
+      ]
+      for (const events of losses) expect(shown(...events)).toContain('  ! done')
     })
 
     it('shows the step number in the heading and in the progress line', () => {
@@ -400,6 +400,14 @@ describe('a wait in a log', () => {
       })
     expect(lines().map((line) => line.slice(0, 8))).toEqual(['03:00:05', '03:00:20', '03:00:35'])
     for (const line of lines()) expect(line.length).toBeLessThanOrEqual(120)
+  })
+
+  it('says at once why a load has stalled, and does not repeat it', () => {
+    const { sink, lines } = open()
+    sink({ ...progress, ...at(5), elapsedSeconds: 5 })
+    for (const second of [7, 8])
+      sink({ ...progress, ...at(second), elapsedSeconds: second, done: null, detail: 'waiting for broker 2' })
+    expect(lines().slice(1)).toEqual([expect.stringMatching(/^03:00:07 .*waiting for broker 2/)])
   })
 
   it('is logged until it ends, even if its task reports it only once', () => {

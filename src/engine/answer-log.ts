@@ -1,7 +1,15 @@
 // Notes when a run has last missed an answer, in a survey or in a request of a task. ask-again.ts waits by it.
 
 import { hasCode } from '../errors.ts'
-import { hasAnyAnswer, hasMissedAnswer, isMissedAnswer, isPlatformAway } from '../model/missed-answers.ts'
+import { isUnknownBecause, type Known } from '../model/known.ts'
+import {
+  type AnswerSource,
+  hasAnyAnswer,
+  hasMissedAnswer,
+  isMissedAnswer,
+  isPlatformAway,
+  listAnswerSources,
+} from '../model/missed-answers.ts'
 import type { Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import { interceptRequests } from '../ports/intercept.ts'
@@ -17,6 +25,12 @@ export class AnswerLog {
   readonly missedAt: Record<'survey' | 'read' | 'change', Millis> = { survey: NEVER, read: NEVER, change: NEVER }
 
   platformAwayAt: Millis = NEVER
+  kafkaMissedAt: Millis = NEVER
+  /** The sources that have answered this run, and were not seen to be down since. */
+  readonly #answered = new Set<string>()
+  readonly #givenUp = new Set<string>()
+  /** The silent sources of the last survey. */
+  #silent: readonly AnswerSource[] = []
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -28,7 +42,34 @@ export class AnswerLog {
 
   noteSurvey(survey: Survey): void {
     this.#hasContact ||= hasAnyAnswer(survey)
-    if (this.#hasContact && hasMissedAnswer(survey)) this.missedAt.survey = this.#clock.monotonic()
+    const sources = listAnswerSources(survey)
+    for (const { name, hasAnswered, isDown } of sources) {
+      if (isDown) this.#answered.delete(name)
+      else if (hasAnswered) this.#answered.add(name)
+    }
+    this.#silent = sources.filter(({ isSilent }) => isSilent)
+    if (this.#hasContact && (hasMissedAnswer(survey) || this.hasNewSilence()))
+      this.missedAt.survey = this.#clock.monotonic()
+  }
+
+  /**
+   * Whether the last survey lacks an answer that the run has had before, or has timed out on a `wanted` fact. A server
+   * that has been silent all along does not count, because it may be the one under repair.
+   */
+  hasNewSilence(wanted: readonly Known<unknown>[] = []): boolean {
+    const hasAnswered = ({ name }: AnswerSource) => this.#answered.has(name)
+    if (this.#silent.some((each) => each.kind === 'other' && hasAnswered(each))) return true
+    if (this.#silent.some((each) => each.kind === 'kafka-server' && !hasAnswered(each))) return false
+    const hasTimedOut = wanted.some((fact) => isUnknownBecause(fact, 'timeout'))
+    return this.#silent.some((each) => hasAnswered(each) || (hasTimedOut && !this.#givenUp.has(each.name)))
+  }
+
+  /** The run has waited in vain. Later tasks that can do without the silent sources do not wait for them again. */
+  giveUp(): void {
+    for (const { name } of this.#silent) {
+      this.#answered.delete(name)
+      this.#givenUp.add(name)
+    }
   }
 
   noteError(error: unknown, kind: keyof AnswerLog['missedAt']): void {
@@ -39,9 +80,14 @@ export class AnswerLog {
 
   /** Returns ports whose requests are noted as `kind` if they get no answer. */
   watch<Ports extends object>(ports: Ports, kind: 'read' | 'change'): Ports {
-    return interceptRequests(ports, (send) => {
+    return interceptRequests(ports, (send, _, [port]) => {
       const answer = send()
-      if (answer instanceof Promise) answer.catch((error: unknown) => this.noteError(error, kind))
+      if (answer instanceof Promise)
+        answer.catch((error: unknown) => {
+          this.noteError(error, kind)
+          if ((port === 'kafka' || port === 'backup') && isMissedAnswer(error))
+            this.kafkaMissedAt = this.#clock.monotonic()
+        })
       return answer
     })
   }

@@ -1,10 +1,13 @@
 // The one rule for missed answers: a run asks again, and gives up only after the stall timeout. It does not wait for a
 // server that is known to be down, after a refused login or permission, or before its first contact with the cluster.
 
+import { unique } from '../collections.ts'
 import { advise, type Message } from '../model/advice.ts'
-import { isAnyNodeDown } from '../model/missed-answers.ts'
+import { mayStillCome } from '../model/known.ts'
+import { asksOnlyLiveBrokers, isAnyNodeDown } from '../model/missed-answers.ts'
+import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
-import type { ProgressUpdate } from '../ports/world.ts'
+import type { ProgressUpdate, ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { StepFailure } from './outcome.ts'
@@ -39,7 +42,7 @@ export const askAgain = async <T>(
   // The first attempt may take hours, as it may read a whole backup. So the time counts from its end.
   const first = await attempt(1)
   const start = clock.monotonic()
-  return poll(clock, (count) => (count === 1 ? first : attempt(count)), {
+  const last = await poll(clock, (count) => (count === 1 ? first : attempt(count)), {
     until: (result) => {
       const question = findOpenQuestion(result)
       if (question === null || question.isFinal === true || hasLoginFailed(context)) return true
@@ -50,7 +53,32 @@ export const askAgain = async <T>(
     signal: deps.interrupt.signal,
     onWait: (result) => reportProgress({ detail: advise`looking again: ${findOpenQuestion(result)?.unknown ?? ''}` }),
   })
+  if (clock.monotonic() - start >= world.stallTimeout) answers.giveUp()
+  return last
 }
+
+/** How long kdr asks for a wanted fact although no server has fallen silent. Some clusters never show such a fact. */
+const WANTED_TIMEOUT_MS = seconds(5)
+
+/** Returns the `survey` of a task in a real run, which asks again for the facts that the task wants. */
+export const createTaskSurvey =
+  (context: RunContext, reportProgress: (update: ProgressUpdate) => void): ReadWorld['survey'] =>
+  (aspects, selectWanted) => {
+    const { world, answers } = context
+    if (selectWanted === undefined) return world.survey(aspects)
+    let firstEndedAt: Millis | undefined
+    const findOpenQuestion = (now: Survey) => {
+      firstEndedAt ??= world.clock.monotonic()
+      const unread = selectWanted(now).filter(mayStillCome)
+      const isEarly = world.clock.monotonic() - firstEndedAt < WANTED_TIMEOUT_MS
+      const [first] = unread
+      return first?.known === false && (isEarly || answers.hasNewSilence(unread)) ? { unknown: first.why } : null
+    }
+    // The standard aspects show which server is silent.
+    const survey = (count: number) =>
+      world.survey(count === 1 || aspects === undefined ? aspects : unique([...STANDARD_ASPECTS, ...aspects]))
+    return askAgain(context, survey, findOpenQuestion, reportProgress)
+  }
 
 /** For a wait outside a task's progress line: says once what kdr is waiting for. */
 export const noteOnce = ({ journal }: RunContext) => {
@@ -61,7 +89,7 @@ export const noteOnce = ({ journal }: RunContext) => {
   }
 }
 
-/** While a node is down, a request may have missed its answer for that reason. A task then gets this many attempts. */
+/** A task gets this many attempts if its request may have gone to a node that is down. */
 const ATTEMPTS_IN_OUTAGE = 2
 
 /**
@@ -79,8 +107,13 @@ export const createRepeatRule = (context: RunContext) => {
     const now = world.clock.monotonic()
     firstFailureAt ??= now
     failures += 1
+    const { last } = surveyMemory
     const mayBeOutage =
-      answers.platformAwayAt < attemptBeganAt && surveyMemory.last !== null && isAnyNodeDown(surveyMemory.last)
+      last !== null &&
+      isAnyNodeDown(last) &&
+      answers.platformAwayAt < attemptBeganAt &&
+      !answers.hasNewSilence() &&
+      !(answers.kafkaMissedAt >= attemptBeganAt && asksOnlyLiveBrokers(last))
     return now - firstFailureAt < world.stallTimeout && (!mayBeOutage || failures < ATTEMPTS_IN_OUTAGE)
   }
 }

@@ -19,7 +19,7 @@ import { raceAbort } from '../ports/async.ts'
 import { seconds } from '../units.ts'
 import { changesCluster } from './accepted-loss.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
-import { askAgain, createRepeatRule, noteOnce } from './ask-again.ts'
+import { askAgain, createRepeatRule, createTaskSurvey, noteOnce } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
 import { pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
@@ -388,17 +388,19 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
 const resolveOnce = async (context: RunContext, step: Step, key: string): Promise<StepResolution<unknown>> => {
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, computeWorkTimeout(context, step), context.deps.interrupt.signal)
+  const reportProgress = createStepReporter(context, step, key, timeout)
+  const takeSurvey = createTaskSurvey(context, reportProgress)
   // The time of a survey does not count against the step's deadline. A survey has its own, which may be longer in a
   // large cluster or with --timeout.
-  const survey: RunContext['world']['survey'] = (aspects) => {
+  const survey: RunContext['world']['survey'] = (aspects, selectWanted) => {
     for (const aspect of aspects ?? []) context.askedAspects.add(aspect)
-    return timeout.exclude(context.world.survey(aspects))
+    return timeout.exclude(takeSurvey(aspects, selectWanted))
   }
-  const world = { ...context.world, survey, reportProgress: createStepReporter(context, step, key, timeout) }
+  const world = { ...context.world, survey, reportProgress }
 
   const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end)
   if ('target' in resolution && isWriteStep(step)) await step.precaution?.check(world, step.id)
-  return continueIfAllowed(resolution)
+  return resolution
 }
 
 /** Resolves the target of a step. Returns undefined if there is nothing to do, and throws if it cannot go on. */
@@ -407,16 +409,17 @@ const resolveStep = async (
   step: Step,
   key: string,
 ): Promise<{ readonly value: unknown } | undefined> => {
-  const resolution = await askAgain(
+  const last = await askAgain(
     context,
     async (count) => {
       // A step may use facts of the last survey that it does not read itself.
       if (count > 1) await takeFullSurvey(context, step)
       return resolveOnce(context, step, key)
     },
-    (each) => ('unknown' in each ? each : null),
+    (each) => ('unknown' in each && (!each.mayContinue || context.answers.hasNewSilence()) ? each : null),
     createStepReporter(context, step, key, { onProgress: () => context.world.stallTimeout }),
   )
+  const resolution = continueIfAllowed(last)
   if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
     context.journal.record({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
@@ -481,13 +484,15 @@ const actOnce = async (
   const timeout = startStallTimeout(deps.ports.clock, computeWorkTimeout(context, step), deps.sharing?.lost)
   const { signal: limit } = timeout
   const writes = pauseWhileLockExpired(context, timeout)
+  const reportProgress = createStepReporter(context, step, key, timeout)
   const actWorld = {
     ...world,
     // A probe writes only to kdr's own objects, so it is repeated like a read.
     change: context.answers.watch(writes.ports, step.effect === 'probe' ? 'read' : 'change'),
     confirmLock: writes.confirmLock,
     extraTimeout: computeExtraTimeout(context),
-    reportProgress: createStepReporter(context, step, key, timeout),
+    survey: createTaskSurvey(context, reportProgress),
+    reportProgress,
   }
 
   try {

@@ -2,9 +2,9 @@
 
 import { isPlainObject } from '../collections.ts'
 import { hasCode, KdrError } from '../errors.ts'
-import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
+import { isKnownFalse, isKnownTrue, isUnknownBecause, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from './node.ts'
-import { findBrokerNode, type Survey } from './survey.ts'
+import { findBrokerNode, findNodeByName, type Survey } from './survey.ts'
 
 /** The facts that any serving broker can give. */
 const BROKER_FACTS = [
@@ -21,6 +21,8 @@ const BROKER_FACTS = [
   'clients',
 ] as const
 
+const PLATFORM_FACTS = ['applications', 'volumes', 'deployment'] as const
+
 const wasAsked = (fact: Known<unknown>): boolean => !('code' in fact && fact.code === 'not-asked')
 
 const mayRun = (node: ClusterNode | undefined): boolean => node === undefined || !isNodeDown(node)
@@ -32,22 +34,21 @@ const hasMissedQuorum = ({ coordination, members }: Survey): boolean => {
   )
 }
 
-const hasMissedBroker = (survey: Survey): boolean => {
+/** Lists the brokers from which an answer can be expected. */
+const listLiveBrokers = (survey: Survey) => {
   const { brokers, coordination } = survey
-  if (!brokers.known) return mayStillCome(brokers)
   // Without a quorum, brokers have no current answer to give.
-  if (coordination.known && isKnownFalse(coordination.value.quorum)) return false
-  return brokers.value
-    .filter(({ id, registered }) => !isKnownFalse(registered) && mayRun(findBrokerNode(survey, id)))
-    .some(({ reachable, registered }) =>
-      isKnownTrue(reachable)
-        ? mayStillCome(registered) ||
-          BROKER_FACTS.map((fact) => survey[fact])
-            .filter(wasAsked)
-            .some(mayStillCome)
-        : mayStillCome(reachable),
-    )
+  if (!brokers.known || (coordination.known && isKnownFalse(coordination.value.quorum))) return []
+  return brokers.value.filter(({ id, registered }) => !isKnownFalse(registered) && mayRun(findBrokerNode(survey, id)))
 }
+
+const hasMissedBroker = (survey: Survey): boolean =>
+  mayStillCome(survey.brokers) ||
+  listLiveBrokers(survey).some(({ reachable, registered }) =>
+    isKnownTrue(reachable)
+      ? mayStillCome(registered) || BROKER_FACTS.some((fact) => wasAsked(survey[fact]) && mayStillCome(survey[fact]))
+      : mayStillCome(reachable),
+  )
 
 export const isAnyNodeDown = ({ members }: Survey): boolean =>
   members.known && members.value.some((node) => isNodeDown(node) && !isScaleDownLeftover(node))
@@ -63,9 +64,84 @@ export const hasMissedAnswer = (survey: Survey): boolean =>
   hasMissedPlatform(survey) ||
   hasMissedQuorum(survey) ||
   hasMissedBroker(survey) ||
-  [survey.applications, survey.volumes, survey.deployment, survey.registry]
-    .filter(wasAsked)
-    .some((fact) => isUnknownBecause(fact, 'timeout'))
+  ([...PLATFORM_FACTS, 'registry'] as const).some((fact) => wasAsked(survey[fact]) && isUnknownBecause(survey[fact], 'timeout'))
+
+/** A server, or one kind of request. */
+export interface AnswerSource {
+  readonly name: string
+  /** Kafka's servers depend on each other, so the silence of one may explain that of the others, and of any request. */
+  readonly kind: 'kafka-server' | 'kafka-request' | 'other'
+  readonly hasAnswered: boolean
+  /** An answer was expected, and has not come. */
+  readonly isSilent: boolean
+  readonly isDown?: boolean
+}
+
+const listKafkaSources = (survey: Survey): readonly AnswerSource[] => {
+  const { brokers, coordination } = survey
+  const quorum = coordination.known ? coordination.value.quorum : coordination
+  const live = listLiveBrokers(survey)
+  const canAnswerAll = !isAnyNodeDown(survey) && live.some(({ reachable }) => isKnownTrue(reachable))
+  return [
+    {
+      name: 'quorum',
+      kind: 'kafka-server',
+      hasAnswered: isKnownTrue(quorum),
+      isSilent: hasMissedQuorum(survey),
+      isDown: isKnownFalse(quorum),
+    },
+    ...(brokers.known ? brokers.value : []).map(
+      (broker): AnswerSource => ({
+        name: `broker ${broker.id}`,
+        kind: 'kafka-server',
+        hasAnswered: isKnownTrue(broker.reachable),
+        isSilent: mayStillCome(broker.reachable) && live.includes(broker),
+        isDown: isKnownFalse(broker.reachable),
+      }),
+    ),
+    ...BROKER_FACTS.map(
+      (name): AnswerSource => ({
+        name,
+        kind: 'kafka-request',
+        hasAnswered: survey[name].known,
+        isSilent: canAnswerAll && mayStillCome(survey[name]),
+      }),
+    ),
+  ]
+}
+
+export const listAnswerSources = (survey: Survey): readonly AnswerSource[] => [
+  ...listKafkaSources(survey),
+  { name: 'platform', kind: 'other', hasAnswered: survey.members.known, isSilent: hasMissedPlatform(survey) },
+  ...PLATFORM_FACTS.map(
+    (name): AnswerSource => ({
+      name,
+      kind: 'other',
+      hasAnswered: survey[name].known,
+      isSilent: mayStillCome(survey[name]),
+    }),
+  ),
+  ...((survey.registry.known && survey.registry.value?.instances) || []).map(
+    ({ url, member, reads }): AnswerSource => ({
+      name: url,
+      kind: 'other',
+      hasAnswered: isKnownTrue(reads),
+      isSilent: mayStillCome(reads),
+      isDown: isKnownFalse(reads) || (member !== null && !mayRun(findNodeByName(survey, member))),
+    }),
+  ),
+]
+
+/** Whether a request to Kafka can only have gone to a live broker: Kafka has dropped all brokers that are down. */
+export const asksOnlyLiveBrokers = (survey: Survey): boolean => {
+  const live = listLiveBrokers(survey)
+  return (
+    live.length > 0 &&
+    !hasMissedQuorum(survey) &&
+    survey.brokers.known &&
+    survey.brokers.value.every((broker) => isKnownFalse(broker.registered) || live.includes(broker))
+  )
+}
 
 /** Whether Kafka has answered a request that needs a login, or kdr sees the outage that keeps it from answering. */
 export const hasAnyAnswer = ({ brokers, coordination, contents, members, partitions }: Survey): boolean =>
@@ -93,12 +169,9 @@ export const isMissedAnswer = (error: unknown): boolean =>
     'broker-unreachable',
     'connect-silent',
     'connect-unreachable',
-
     'host-unreachable',
-
     'no-broker-answered',
     'registry-silent',
     'registry-unreachable',
-
     'zookeeper-unreachable',
   )

@@ -1,10 +1,12 @@
 // Defines the world, which is everything that a step may use to reach the cluster. It consists of ports, which are the
 // interfaces that the adapters implement. The ports are split into a read half and a write half. Only a step's `act`
 // gets the write half, so a step that writes too early does not compile. A dry run has no write half at all.
+
 import type { KdrError } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
+import type { Known } from '../model/known.ts'
 import type { LossFinding } from '../model/loss.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
 import type { Opening } from '../model/verdict.ts'
@@ -90,8 +92,11 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   readonly kafka: Pick<KafkaReader, 'endOfEpoch' | 'offsets' | 'fetch' | 'capabilities' | 'partialMetadata' | 'configs'>
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
-  /** Takes a new survey. With `aspects`, it reads only those parts, and takes the rest from the last survey. */
-  survey(aspects?: readonly SurveyAspect[]): Promise<Survey>
+  /**
+   * Takes a new survey. With `aspects`, it reads only those parts, and takes the rest from the last survey.
+   * `selectWanted` names facts that the task can do without: a real run asks again while they may still come.
+   */
+  survey(aspects?: readonly SurveyAspect[], selectWanted?: (now: Survey) => readonly Known<unknown>[]): Promise<Survey>
   /**
    * Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call
    * `content`.

@@ -1,13 +1,10 @@
-// Helpers with which steps repeat a survey until it is usable. One bad reading must not end a recovery: a node that is
-// starting, stopping or voting does not answer for a few seconds.
+// Helpers with which steps wait for the cluster to reach a state. Missed answers are the job of engine/ask-again.ts.
 
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type DecideSpec, type Decision, decide, type StepResolution } from '../engine/step.ts'
 import { listCutOffBrokers } from '../judgement/brokers/cut-off.ts'
 import { hasFacts } from '../model/facts.ts'
-import { isUnknownBecause, type Known, mayStillCome } from '../model/known.ts'
 import { buildLossFinding } from '../model/loss.ts'
-import { hasMissedAnswer } from '../model/missed-answers.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { type PollOptions, poll } from '../ports/retry.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -40,26 +37,6 @@ export const surveyUntil = async (
     onWait: ({ now }, elapsed) => onWait?.(now, elapsed),
   })
   return last.now
-}
-
-/**
- * Repeats a survey while one of the selected values is unread: up to the stall timeout after a timeout, and otherwise a
- * few times. This is for a step that can go on without them, because some clusters never show them.
- */
-export const surveyUntilRead = (
-  world: Pick<ReadWorld, 'clock' | 'survey' | 'stallTimeout' | 'reportProgress'>,
-  select: (now: Survey) => readonly Known<unknown>[],
-  { attempts = 6, ...options }: SurveyUntilOptions = {},
-): Promise<Survey> => {
-  let count = 0
-  const isEnough = (now: Survey) => {
-    count += 1
-    return !select(now).some((each) =>
-      count < attempts ? mayStillCome(each) : isUnknownBecause(each, 'timeout') && hasMissedAnswer(now),
-    )
-  }
-  const onWait = () => world.reportProgress({ detail: 'waiting for an answer of the cluster' })
-  return surveyUntil(world, isEnough, { timeout: world.stallTimeout, onWait, ...options })
 }
 
 /** How long a node that was frozen or cut off may need to rejoin the cluster after it answers again. */

@@ -1,6 +1,7 @@
-// Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, and another incident
-// happens while kdr waits at a gate. Whatever the outcome, kdr must not make anything worse, and no good news may be
-// false.
+// Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, changes lose their
+// answers, and another incident happens while kdr waits at a gate. Whatever the outcome, kdr must not make anything
+// worse, and no good news may be false.
+
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
@@ -8,7 +9,9 @@ import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook } from '../../src/engine/step.ts'
+import { KdrError } from '../../src/errors.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
+import { interceptRequests } from '../../src/ports/intercept.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
@@ -66,6 +69,8 @@ export interface ChaosCase extends IncidentPlan {
   readonly crash: number | null
   /** The operator forces every guard that can be forced as a loss, and confirms every loss. */
   readonly acceptsLoss: boolean
+  /** The share of kdr's changes that take effect, but lose their answer. */
+  readonly lostAnswers: number
 }
 
 const drawPortFaults = (random: SeededRandom, ids: readonly number[]): MisbehaviourOptions => {
@@ -130,6 +135,7 @@ export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}):
     meanwhile: random.next() < 0.3 ? pickRandom(random, OUTAGE_INCIDENTS) : null,
     crash: random.next() < 0.3 ? random.between(1, 60) : null,
     acceptsLoss: random.next() < 0.3,
+    lostAnswers: random.next() < 0.25 ? 0.2 : 0,
   }
   // kdr cannot stop the platform from starting a broker on an empty mount point.
   const alone = drawn.meanwhile === 'unmounted' ? { restartPolicy: 'never' as const } : {}
@@ -219,6 +225,16 @@ const listHarms = (simulation: Simulation, wasEmptied: boolean): readonly string
   ...findEffectsWithoutIntent(simulation),
 ]
 
+const loseAnswers = ({ write }: Simulation, { seed, lostAnswers }: ChaosCase, story: string[]) => {
+  const random = createSeededRandom(seed, 'lost answers')
+  return interceptRequests(write, (send, _, path) => {
+    const answer = send()
+    if (!(answer instanceof Promise) || random.next() >= lostAnswers) return answer
+    story.push(`${path.join('.')} loses its answer`)
+    return answer.then(() => Promise.reject(new KdrError('the connection was reset', { code: 'broker-unreachable' })))
+  })
+}
+
 /** These cases also end with `kdr assess` and `kdr verify`. */
 const ASSESS_EVERY_NTH = 4
 
@@ -254,6 +270,7 @@ export const runChaosCase = async (
       scenario,
       force,
       pace: SLOW_POLLING,
+      write: loseAnswers(current, chaosCase, story),
       events: (event) => events.push(event),
       approver: makeSlowApprover(simulation, chaosCase, random, logIncident, accepted),
       ...(broker === null ? {} : { broker }),

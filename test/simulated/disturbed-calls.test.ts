@@ -1,8 +1,12 @@
 // A sample of the disturbed calls. test/long/disturbed-calls.test.ts plays all of them.
+
 import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
-import { act, decide, type Step } from '../../src/engine/step.ts'
+import type { StepResolution } from '../../src/engine/step.ts'
+import { act, decide, nothingUnless, type Step } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
+import { explainUnread } from '../../src/model/facts.ts'
+import type { ReadWorld } from '../../src/ports/world.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { FIVE_SCENARIOS, planDisturbances, SEED } from './disturbed-calls.ts'
@@ -43,7 +47,7 @@ const TASK = {
   id: 'task',
   title: 'Task',
   why: 'A test.',
-  budget: { expected: seconds(1), deadline: minutes(1) },
+  budget: { expected: seconds(1) },
   preview: () => 'task',
 }
 
@@ -95,4 +99,60 @@ it('does not repeat a change whose outcome is unknown, even if a read missed its
   })
   await runUnattended(change, simulation)
   expect(sent).toBe(1)
+})
+
+/** Runs two tasks with this `resolve`. After the run's first survey, `call` is silent for a time. */
+const resolveInSilence = async (
+  call: string,
+  silence: number,
+  resolve: (world: ReadWorld) => Promise<StepResolution<boolean>>,
+  simulation = openSimulation(),
+) => {
+  const { clock, state } = simulation
+  const start = clock.now()
+  const beginSilence = async (world: ReadWorld) => {
+    await world.survey()
+    state.hooks.hangs = (name) => name === call && clock.now() < start + silence
+    return { target: true }
+  }
+  const tasks = [beginSilence, resolve, resolve].map((each, at) =>
+    decide<boolean>({ ...TASK, id: `task-${at}`, resolve: each, summary: String }),
+  )
+  const { deps } = composeRun(simulation)
+  await executeRun({ ...deps, scenario: { ...deps.scenario, steps: () => tasks.map(({ step }) => step) } })
+  return { isRead: tasks[1]?.valueOrNull() === true, minutes: Math.floor((clock.now() - start) / minutes(1)) }
+}
+
+const wantNodes = async (world: ReadWorld) => ({
+  target: (await world.survey(['members'], ({ members }) => [members])).members.known,
+})
+
+const skipWithoutNodes = async (world: ReadWorld) => {
+  const now = await world.survey()
+  return now.members.known ? { target: true } : nothingUnless(explainUnread(now, 'members'), '')
+}
+
+it.each([
+  ['a fact that a task can do without', wantNodes],
+  ['a task that the run can do without', skipWithoutNodes],
+])('asks again for %s, but waits in vain only once', async (_, resolve) => {
+  expect(await resolveInSilence('platform.members', minutes(2), resolve)).toEqual({ isRead: true, minutes: 2 })
+  expect(await resolveInSilence('platform.members', minutes(60), resolve)).toEqual({ isRead: false, minutes: 5 })
+})
+
+it('does not hold an optional task up for a server that has never answered', async () => {
+  const simulation = openSimulation()
+  simulation.state.hooks.hangs = (call) => call === 'platform.members'
+  expect((await resolveInSilence('platform.members', minutes(60), skipWithoutNodes, simulation)).minutes).toBe(0)
+})
+
+it('repeats a read from a live broker while another broker is down', async () => {
+  const simulation = openSimulation()
+  await simulation.faults.inject('kill-broker', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  const read = async ({ kafka, clock }: ReadWorld) => {
+    await kafka.endOfEpoch([], clock.deadline(seconds(5)))
+    return { target: true }
+  }
+  expect(await resolveInSilence('kafka.endOfEpoch', minutes(2), read, simulation)).toEqual({ isRead: true, minutes: 2 })
 })

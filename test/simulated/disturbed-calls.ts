@@ -24,6 +24,9 @@ export interface DisturbedCall extends Call {
   readonly how: Disturbance
 }
 
+/** A real adapter ends each request by itself, also one that its caller no longer waits for. */
+const REQUEST_TIMEOUT_MS = seconds(30)
+
 const noAnswer = () => new KdrError('the connection was reset', { code: 'broker-unreachable' })
 
 const play = async (id: string, disturbed?: DisturbedCall) => {
@@ -37,11 +40,11 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
     const [port = ''] = name.split('.')
     const isChange = isWriting && !task.isProbe
     if (calls.push({ task: task.id, name, isChange }) - 1 !== disturbed?.index)
-      return port === silence.port && simulation.clock.now() < silence.until
+      return port === silence.port && simulation.clock.now() < silence.until && REQUEST_TIMEOUT_MS
     if (disturbed.how === 'fails') throw noAnswer()
     if (disturbed.how === 'is silent for 60 s') silence = { port, until: simulation.clock.now() + seconds(60) }
     losesAnswer = disturbed.how === 'loses its answer'
-    return !losesAnswer
+    return !losesAnswer && REQUEST_TIMEOUT_MS
   }
   // A simulated call asks the hook before its first `await`.
   const markWrite: RequestInterceptor = (send) => {

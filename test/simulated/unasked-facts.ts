@@ -101,7 +101,7 @@ const trapTask = (step: Step): Step => {
     resolve: (world) =>
       step.resolve({
         ...world,
-        survey: (aspects) => world.survey(aspects).then((now) => trap(now, aspects)),
+        survey: (aspects, selectWanted) => world.survey(aspects, selectWanted).then((now) => trap(now, aspects)),
         // A task wants to know which servers have failed. The diagnosis skips its other checks without their aspects.
         diagnose: (now) => world.diagnose(originals.get(now) ?? now),
       }),

@@ -30,7 +30,12 @@ export const createPortContext = (cluster: SimCluster, random: SeededRandom, lif
     signal.throwIfAborted()
     const endCall = cluster.time.begin()
     try {
-      if (cluster.hooks.hangs(name)) await hangUntilAborted(signal)
+      const hang = cluster.hooks.hangs(name)
+      if (hang === true) await hangUntilAborted(signal)
+      if (typeof hang === 'number') {
+        await sleepVirtual(cluster.time, hang, signal)
+        throw new DOMException(`no answer to ${name}`, 'TimeoutError')
+      }
       await sleepVirtual(cluster.time, duration ?? random.between(2, 6), signal)
       life.throwIfKilled()
       const answer = await body()

@@ -403,8 +403,8 @@ export interface SimEffect {
  * the injected fault.
  */
 export const createSimHooks = () => ({
-  /** Returns whether the call of this name, such as `kafka.metadata`, never gets an answer. */
-  hangs: (_call: string): boolean => false,
+  /** Whether this call hangs until its signal is aborted. A number lets it time out after that long. */
+  hangs: (_call: string): boolean | Millis => false,
   /** Returns the extra time that a node needs to start. */
   startDelay: (): Millis => 0,
   /** Returns the extra time that a replica needs to rejoin the ISR. */

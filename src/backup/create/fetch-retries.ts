@@ -1,16 +1,14 @@
 // Decides how long a backup repeats a failed fetch before it records a gap.
+
 import { hasCode, type KdrError } from '../../errors.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Millis, minutes, seconds } from '../../units.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
+import { type Millis, seconds } from '../../units.ts'
 
-const RETRY_TIMEOUT_MS = {
-  /** No answer came, so the network may be at fault. */
-  unanswered: minutes(5),
-  /** The broker is down, the partition has no leader, or the leader cannot read it. This outlasts an election. */
-  refused: seconds(30),
-}
+/** The broker is down, the partition has no leader, or the leader cannot read it. This outlasts an election. */
+const REFUSED_TIMEOUT_MS = seconds(30)
 
-type FailureKind = keyof typeof RETRY_TIMEOUT_MS
+type FailureKind = 'unanswered' | 'refused'
 
 const isUnanswered = (error: unknown): boolean =>
   error instanceof Error && (hasCode(error, 'broker-silent', 'broker-unreachable') || isUnanswered(error.cause))
@@ -21,11 +19,13 @@ const isUnanswered = (error: unknown): boolean =>
  */
 export class FetchRetryBudget {
   readonly #clock: Clock
+  readonly #timeouts: Record<FailureKind, Millis>
   readonly #spent: Record<FailureKind, Millis> = { unanswered: 0, refused: 0 }
   /** Time before this is already counted, so partitions that wait together spend it only once. */
   readonly #countedUntil = { unanswered: Number.NEGATIVE_INFINITY, refused: Number.NEGATIVE_INFINITY }
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, stallTimeout = DEFAULT_STALL_TIMEOUT_MS) {
+    this.#timeouts = { unanswered: stallTimeout, refused: REFUSED_TIMEOUT_MS }
     this.#clock = clock
   }
 
@@ -44,7 +44,7 @@ export class FetchRetryBudget {
         this.#spent[kind] += now - Math.max(since, this.#countedUntil[kind])
         this.#countedUntil[kind] = now
         since = now
-        return Math.max(own, this.#spent[kind]) < RETRY_TIMEOUT_MS[kind]
+        return Math.max(own, this.#spent[kind]) < this.#timeouts[kind]
       },
       renew: (): void => {
         for (const kind of ownSpent.keys()) this.#spent[kind] = 0

@@ -42,6 +42,8 @@ export interface CreateBackupOptions {
   readonly encryption: ArchiveEncrypter | null
   /** The limit for reading from the brokers, or null for none. */
   readonly bytesPerSecond: number | null
+  /** How long a fetch is repeated while it gets no answer. */
+  readonly stallTimeout?: Millis
   /** kdr reads from followers in this rack if there are any (KIP-392). */
   readonly rack: string | null
   /** The number of partitions to read in parallel. */

@@ -42,7 +42,7 @@ const orderPartitions = (plans: readonly PartitionReadPlan[], firstTopic: string
 
 type RecordReadOptions = Pick<
   CreateBackupOptions,
-  'bytesPerSecond' | 'parallel' | 'rack' | 'compression' | 'schemasTopic'
+  'bytesPerSecond' | 'parallel' | 'rack' | 'compression' | 'schemasTopic' | 'stallTimeout'
 >
 
 /** Reads the partitions in parallel. The results are in the order of `plans`. The first error stops all partitions. */
@@ -109,7 +109,7 @@ export const readRecordsIntoArchive = async (
     throttle: createRateLimiter(bytesPerSecond, { fetchBytes: MAX_FETCH_BYTES, parallel }, clock),
     memory: new FetchMemoryLimiter(MAX_BUFFERED_FETCH_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
-    retryBudget: new FetchRetryBudget(clock),
+    retryBudget: new FetchRetryBudget(clock, options.stallTimeout),
     sink: {
       compression: createCompressionPolicy(compression),
       size: new SegmentSizePolicy(),

@@ -45,6 +45,8 @@ interface RecordLoadPorts {
 
 export interface RecordLoadOptions {
   readonly bytesPerSecond: number | null
+  /** The load fails if a partition stores no batch for this long. */
+  readonly stallTimeout?: Millis
   /** Reports the records and bytes acknowledged since the last call. */
   readonly progress: (records: number, bytes: number) => void
   /** Reports every 2 s which broker and partition kdr is waiting for, and why the others are slow. Null means none. */
@@ -171,7 +173,10 @@ class RecordLoader {
         blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now),
         describeSlowBrokers(this.#lanes, now),
       )
-      const error = blockedFor > LEASE_WAIT_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
+      const error =
+        blockedFor > LEASE_WAIT_TIMEOUT_MS
+          ? leaseTimeoutError()
+          : findLoadStallError(this.#lanes, now, this.#options.stallTimeout)
       if (error !== null) this.#fail(error)
     }
   }

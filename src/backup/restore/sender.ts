@@ -12,6 +12,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import { DEFAULT_STORE_RETRY_TIMEOUT_MS } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
 import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
 import { BrokerPace, LOAD_STALL_NOTICE_MS, type SentRequest } from './broker-pace.ts'
@@ -335,11 +336,6 @@ export class BrokerLane {
 }
 
 /**
- * The load fails if a partition stores no batch for this long. That is enough time for Kafka to replace a dead leader.
- */
-export const LOAD_STALL_TIMEOUT_MS: Millis = minutes(5)
-
-/**
  * How long a process that shares a restore with others waits to renew its permission to write (its lease, see
  * shard-lease.ts). It renews the lease through the backup store, so this must outlast an outage of the store.
  */
@@ -355,9 +351,9 @@ export const leaseTimeoutError = (): KdrError =>
 
 const formatLeaderClause = (leader: number): string => (leader < 0 ? '' : `, which broker ${leader} led,`)
 
-const loadStallError = (sender: PartitionSender, leader: number): KdrError => {
+const loadStallError = (sender: PartitionSender, leader: number, timeout: Millis): KdrError => {
   const partition = `${sender.name}${formatLeaderClause(leader)}`
-  const duration = formatDuration(LOAD_STALL_TIMEOUT_MS)
+  const duration = formatDuration(timeout)
   return new KdrError(`${partition} has stored no batch for ${duration}: ${sender.lastError}`, {
     code: 'load-stuck',
     hint: advise`run ${kdrNext('diagnose')}; the loaded records stay, and the same command continues from there`,
@@ -367,11 +363,15 @@ const loadStallError = (sender: PartitionSender, leader: number): KdrError => {
 /**
  * Returns the error for a partition that has stored nothing for too long, or null if every partition makes progress.
  */
-export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): KdrError | null => {
+export const findLoadStallError = (
+  lanes: readonly BrokerLane[],
+  now: number,
+  timeout = DEFAULT_STALL_TIMEOUT_MS,
+): KdrError | null => {
   for (const { open, leader } of lanes)
     for (const sender of open.keys())
-      if (sender.stuckSince !== null && now - sender.stuckSince > LOAD_STALL_TIMEOUT_MS)
-        return loadStallError(sender, leader)
+      if (sender.stuckSince !== null && now - sender.stuckSince > timeout)
+        return loadStallError(sender, leader, timeout)
   return null
 }
 

@@ -46,6 +46,8 @@ export interface ShardedLoadPlan {
   readonly archives: readonly { readonly name: string; readonly sha256: string }[]
   /** All workers of a load write as one producer, so that Kafka itself refuses a batch that is not the next one. */
   readonly producer: ProducerIdentity
+  /** The coordinator's stall timeout. The plan of an older kdr has none. */
+  readonly stallTimeout?: Millis
 }
 
 /** The claims on a shard: each worker takes the next number, and the highest number owns the shard. */

@@ -177,7 +177,7 @@ export interface StepEffect<T> {
   /** Returns a riskier effect than `effect`, if this particular target calls for one. */
   readonly raiseEffect?: (target: T) => Effect
   readonly guards: readonly Guard<T>[]
-  /** How long its guards may lack information, if that is not `SETTLE_TIMEOUT_MS`. */
+  /** Set if a guard waits for an event that takes longer than `SETTLE_TIMEOUT_MS`, such as a session's expiry. */
   readonly guardTimeout?: Millis
   /**
    * The effect must last: a resumed run checks whether it still does, and otherwise offers the step again. With

@@ -26,7 +26,7 @@ export type StepResolution<T> =
       readonly hint?: Message
       /** The fact was refused or is not offered, so waiting cannot help. */
       readonly isFinal?: boolean
-      /** The run goes on without this task. See `nothingUnless`. */
+      /** If the fact does not come, the run goes on without this task. See `nothingUnless`. */
       readonly mayContinue?: true
     }
 

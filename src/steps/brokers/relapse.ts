@@ -33,6 +33,7 @@ export const isBrokerSilent = (now: Survey, id: number): boolean => {
 /** Takes a survey. If the broker is silent, waits some seconds for a survey that shows its state. */
 export const surveyAfterSilence = (world: ReadWorld, broker: number): Promise<Survey> =>
   surveyUntil(world, (now) => !isBrokerSilent(now, broker), {
+    survey: () => world.survey(undefined, ({ members }) => [members]),
     timeout: ANSWER_TIMEOUT_MS,
     onWait: () => world.reportProgress({ detail: `waiting for broker ${broker} to answer` }),
   })

@@ -12,7 +12,6 @@ import { mapConcurrently } from '../../ports/async.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { MIB, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntilRead } from '../polling.ts'
 import {
   type ApplicationHealthUrls,
   type ApplicationsDecision,
@@ -115,9 +114,7 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
     why: 'This step lists each application that is not back, with the reason. The others do not wait for it.',
     budget: { expected: seconds(1) },
     resolve: async (world) => {
-      const now = await surveyUntilRead(world, (each) => [each.applications, each.deployment], {
-        aspects: ['applications', 'deployment'],
-      })
+      const now = await world.survey(['applications', 'deployment'], (each) => [each.applications, each.deployment])
       if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
       const others = describeStoppedServices(now, problems)
       const names = listExpectedApplications(found.value(), now).map(({ name }) => name)

@@ -26,7 +26,6 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
 import { listEarlierBaselines, type ReplicaDisks, surveyWithPartitions } from '../partitions/replica-disks.ts'
-import { surveyUntilRead } from '../polling.ts'
 import { type LossMeter, markAsLossy } from './loss-meter.ts'
 
 /** The timeout for the store. A store that does not answer must not delay the recovery of brokers. */
@@ -159,9 +158,7 @@ export const withStoredWitnesses = (
       selection = world.selection
       baselines = listAllBaselines({ earlier: listEarlierBaselines(world), baselines: disks.baselines() })
       if (!restsOnDisks(baselines)) return
-      const now = await surveyUntilRead(world, ({ clusterId }) => [clusterId], {
-        survey: () => surveyWithPartitions(world),
-      })
+      const now = await surveyWithPartitions(world, ({ clusterId }) => [clusterId])
       // A dry run has only projected the cluster's state, and measures no loss.
       if (isProjected(now)) return
       const read = async (find: NewestBackupFinder) =>

@@ -27,7 +27,6 @@ import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { type NodeTarget, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
-import { surveyUntil, surveyUntilRead } from '../polling.ts'
 import { didCanaryPassBroker } from './canary.ts'
 import type { LossMeter } from './loss-meter.ts'
 
@@ -249,15 +248,9 @@ export const checkStability = (criteria: StabilityCriteria): Step => {
     ],
     budget: { expected: interval, deadline: 2 * interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
-      const listUnreadable = (now: Survey) =>
-        isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null)
-      // One slow answer must not decide whether a broker was restarted.
-      const lacksNodes = (now: Survey) => roles.length > 0 && isUnknownBecause(now.members, 'timeout')
-      const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0 && !lacksNodes(each), {
-        attempts: 10,
-      })
-      if (lacksNodes(now)) return explainUnread(now, 'members')
-      const unreadable = listUnreadable(now)
+      const now = await world.survey(undefined, ({ members }) => (roles.length > 0 ? [members] : []))
+      if (roles.length > 0 && isUnknownBecause(now.members, 'timeout')) return explainUnread(now, 'members')
+      const unreadable = isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null)
       if (unreadable.length > 0)
         return { unknown: `kdr cannot tell when ${nameBrokers(unreadable)} started`, hint: kdr('doctor') }
 
@@ -361,7 +354,7 @@ export const recordPriorProblems = ({
       const first = before() ?? (await world.survey())
       // A problem that kdr misses here fails the verification. The run has changed nothing yet, so it can look again.
       const isRead = first.partitions.known || !doesBrokerAnswer(first)
-      const now = isRead ? first : await surveyUntilRead(world, ({ partitions }) => [partitions], { attempts: 3 })
+      const now = isRead ? first : await world.survey(undefined, ({ partitions }) => [partitions])
       return { target: findPreexistingProblems(now, through(), restarted()) }
     },
     isRoutine: (found) => describePreexisting(found) === null,

@@ -77,6 +77,7 @@ export const saveCopy = async (
     schemasTopic: '',
     compression: 'auto',
     bytesPerSecond: null,
+    stallTimeout: world.stallTimeout,
     rack: null,
     parallel: 8,
   }
@@ -175,8 +176,8 @@ export const planTopicRestore = (
     budget: { expected: seconds(5), deadline: hours(1) },
     resolve: async (world) => {
       const { topic, live } = incident.value()
-      const survey: ReadWorld['survey'] = async () =>
-        withoutTopics(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS]), [topic])
+      const survey: ReadWorld['survey'] = async (_, selectWanted) =>
+        withoutTopics(await world.survey(['brokers', 'log-dirs', ...LIVE_TOPIC_ASPECTS], selectWanted), [topic])
       const planned = await resolveRestorePlan({ ...world, survey }, options, open, trial)
       if (!('target' in planned) || live === null) return planned
 

@@ -33,7 +33,6 @@ import { isProjected } from '../../survey/projection.ts'
 import { seconds } from '../../units.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { disableUncleanElection, recordUncleanElectionTopics } from '../partitions/unclean-election.ts'
-import { surveyUntil } from '../polling.ts'
 import { explainNoRoom, judgeSpaceToStart, type StillFullDisk } from './check-room.ts'
 import { deleteBrokerLeftovers, stopDeadBrokerForCleanup } from './delete-leftovers.ts'
 import { growBrokerVolume, moveLargestReplicas } from './grow-or-move.ts'
@@ -80,7 +79,7 @@ const findPostponedBrokers = async (
   { outage }: FullDiskOptions,
   full: readonly number[],
 ): Promise<readonly number[]> => {
-  const now = await surveyUntil(world, (each) => each.partitions.known || !hasQuorum(each), { attempts: 3 })
+  const now = await world.survey(undefined, (each) => (hasQuorum(each) ? [each.partitions] : []))
   return (hasFacts(now, 'brokers') ? listUnsafeFullDiskBrokers(now) : full).filter(
     (broker) => outage !== undefined || !hasQuorumRole(now, findBrokerNode(now, broker)),
   )

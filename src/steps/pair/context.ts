@@ -33,7 +33,6 @@ import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import { surveyUntilRead } from '../polling.ts'
 import type { ScramPasswordLookup } from '../rebuild/users-and-configs.ts'
 
 /** What the configuration says about one cluster. */
@@ -63,7 +62,7 @@ export interface PairMove {
 
 /** The parts of a survey that a move reads: the topics (`contents`), the ACLs and groups (`rights`), and the pair. */
 export const PAIR_ASPECTS: readonly SurveyAspect[] = ['contents', 'rights', 'pair']
-/** The expected duration and the deadline of a step that sends only a few requests. */
+/** The budget of a step that sends only a few requests. */
 export const SHORT_BUDGET = { expected: seconds(3), scalesWithCluster: true } as const
 
 /** Returns the deadline for reading records while a step resolves. */
@@ -78,11 +77,14 @@ const REUSE_SURVEY_MS = 500
  * Surveys both clusters, or reuses a survey that has just ended. Reusing one is safe: a new survey follows every
  * change, and the safety checks before a change always take their own.
  */
-const reuseOrSurveyPair = async (world: ReadWorld): Promise<Survey> => {
+const reuseOrSurveyPair = async (
+  world: ReadWorld,
+  selectWanted?: (now: Survey) => readonly Known<unknown>[],
+): Promise<Survey> => {
   // With an empty list of parts, `survey` reads nothing and returns the last survey.
   const last = await world.survey([])
   const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
-  return isFresh ? last : world.survey(PAIR_ASPECTS)
+  return isFresh ? last : world.survey(PAIR_ASPECTS, selectWanted)
 }
 
 /** Takes a new survey in which the pair's record and the selected values are known. Throws `not-seen`. */
@@ -91,16 +93,16 @@ export const requirePairFacts = async (
   selectMore: (now: Survey) => readonly Known<unknown>[] = () => [],
 ): Promise<Survey> => {
   const select = (now: Survey) => [getPair(now).record, ...selectMore(now)]
-  const now = await surveyUntilRead(world, select, { aspects: PAIR_ASPECTS })
+  const now = await world.survey(PAIR_ASPECTS, select)
   for (const value of select(now))
     if (!value.known)
       throw new KdrError(`kdr cannot read the state of the pair: ${value.why}`, { code: 'not-seen', exit: 'unknown' })
   return now
 }
 
-/** Returns a recent survey of both clusters, and asks again a few times while the pair's record is unread. */
+/** Returns a recent survey of both clusters, and asks again while the pair's record is unread. */
 export const surveyPair = (world: ReadWorld): Promise<Survey> =>
-  surveyUntilRead(world, (now) => [getPair(now).record], { survey: () => reuseOrSurveyPair(world) })
+  reuseOrSurveyPair(world, (now) => [getPair(now).record])
 
 /** Wraps a step's `resolve`, so that it gets a survey in which the pair's record is known. */
 export const resolveOnPair =

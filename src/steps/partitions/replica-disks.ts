@@ -76,7 +76,6 @@ import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { isCanaryTopic } from '../checks/canary.ts'
 import { getNodeState } from '../nodes.ts'
-import { surveyUntil } from '../polling.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** The timeout for listing one disk. It grows by `LISTING_MS_PER_PARTITION` for each partition of the cluster. */
@@ -620,13 +619,14 @@ export const createReplicaDisks = (
  * Surveys until the partitions are known, so that one slow answer does not leave the run without a baseline. It does
  * not wait for them if there is no quorum.
  */
-export const surveyWithPartitions = (world: ReadWorld): Promise<Survey> => {
-  const isComplete = ({ members, brokers, partitions, coordination }: Survey) =>
-    members.known &&
-    brokers.known &&
-    (partitions.known || (coordination.known && isKnownFalse(coordination.value.quorum)))
-  return surveyUntil(world, isComplete, { aspects: ['members', 'brokers', 'coordination', 'partitions'], attempts: 10 })
-}
+export const surveyWithPartitions = (
+  world: ReadWorld,
+  selectMore: (now: Survey) => readonly Known<unknown>[] = () => [],
+): Promise<Survey> =>
+  world.survey(['members', 'brokers', 'coordination', 'partitions'], (now) => {
+    const hasNoQuorum = now.coordination.known && isKnownFalse(now.coordination.value.quorum)
+    return [now.members, now.brokers, ...(hasNoQuorum ? [] : [now.partitions]), ...selectMore(now)]
+  })
 
 /** Returns the running broker processes, except those that refuse connections: their disks may not match the ISR. */
 const listRunningProcesses = (now: SurveyWith<'brokers'>, except: readonly number[]): RecordLossBaseline['processes'] =>

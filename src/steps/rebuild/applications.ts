@@ -29,7 +29,6 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntil, surveyUntilRead } from '../polling.ts'
 import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
 
 interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
@@ -52,9 +51,7 @@ type ApplicationSurvey = SurveyWith<'applications'>
 
 /** Surveys the applications, and asks again if a platform that lists them does not answer. */
 export const surveyApplications = (world: ReadWorld): Promise<Survey> =>
-  surveyUntilRead(world, ({ applications }) => (world.platform.rebuild === null ? [] : [applications]), {
-    aspects: ['applications'],
-  })
+  world.survey(['applications'], ({ applications }) => (world.platform.rebuild === null ? [] : [applications]))
 
 const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: string): KafkaApplication | undefined =>
   applications.value.find((each) => each.name === name)
@@ -484,11 +481,7 @@ export const startApplications = (
   /** Scales the application up, without waiting until it is ready. */
   const scaleUp = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
     const { builder } = world.change.platform
-    const now = await surveyUntil(world, ({ applications }) => applications.known, {
-      aspects: ['applications'],
-      timeout: minutes(2),
-      signal,
-    })
+    const now = await world.survey(['applications'], ({ applications }) => [applications])
     if (!hasFacts(now, 'applications')) throw new Error(explainUnread(now, 'applications').unknown)
 
     const application = findSurveyedApplication(now, name)

@@ -5,7 +5,6 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { projectPart } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
-import { surveyUntilRead } from '../polling.ts'
 
 interface OtherServicesTarget {
   readonly names: readonly string[]
@@ -33,9 +32,7 @@ export const startOtherServices = (): Step => {
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(30) },
     resolve: async (world) => {
-      const now = await surveyUntilRead(world, (each) => [each.applications, each.deployment], {
-        aspects: ['applications', 'deployment'],
-      })
+      const now = await world.survey(['applications', 'deployment'], (each) => [each.applications, each.deployment])
       // The applications must not wait for these services. The last step asks the operator to check them.
       if (!hasFacts(now, 'applications', 'deployment'))
         return { ...explainUnread(now, 'applications', 'deployment'), mayContinue: true }

@@ -23,7 +23,6 @@ import { valueOrSafeChoice } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { surveyUntilRead } from '../polling.ts'
 import {
   findTargetExtent,
   findTopicOverrides,
@@ -109,9 +108,10 @@ export const findRunningClients = (restore: RestoreContext): Decision<ClientBase
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: async (world) => {
       const groups = listGroupsWithOffsets(await readChosenMetadata(restore, world))
-      const now = await surveyUntilRead(world, (each) => [each.contents, getAccessPart(each, 'groups')], {
-        aspects: ['partitions', 'contents', 'rights', 'clients'],
-      })
+      const now = await world.survey(['partitions', 'contents', 'rights', 'clients'], (each) => [
+        each.contents,
+        getAccessPart(each, 'groups'),
+      ])
       if (!now.contents.known) return explainUnread(now, 'contents')
       // Without these offsets, every later offset counts as a sign that its group has read during the restore.
       const liveGroups = valueOrSafeChoice(getAccessPart(now, 'groups'), new Map())

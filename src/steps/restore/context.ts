@@ -38,7 +38,6 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { hours, MIB, minutes, plural } from '../../units.ts'
-import { surveyUntilRead } from '../polling.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
 export type { ChosenBackup }
@@ -221,16 +220,14 @@ export const getAccessPart = <Part extends keyof AccessAndGroups>(
 
 /** Surveys the access data, and asks again while this part of it is unread. */
 export const surveyAccess = (world: ReadWorld, part: keyof AccessAndGroups): Promise<Survey> =>
-  surveyUntilRead(world, (now) => [getAccessPart(now, part)], { aspects: ['rights'] })
+  world.survey(['rights'], (now) => [getAccessPart(now, part)])
 
 /**
  * Surveys the topics, and asks again while the brokers' defaults are unread. Without them kdr assumes the defaults of
  * Apache Kafka, under which other records expire.
  */
 export const surveyWithDefaults = (world: ReadWorld): Promise<Survey> =>
-  surveyUntilRead(world, (now) => (now.contents.known && !isManagedService(now) ? [now.contents.value.defaults] : []), {
-    attempts: 3,
-  })
+  world.survey(undefined, (now) => (now.contents.known && !isManagedService(now) ? [now.contents.value.defaults] : []))
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 

@@ -31,7 +31,7 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { formatInstant, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntil, surveyUntilRead } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 import { getAccessPart, type RestoreContext, restoresData, restoresMetadata } from './context.ts'
 import { explainNoAcls, forecastAccess, selectAclsOfTopics } from './permissions.ts'
 import {
@@ -146,9 +146,7 @@ const planNoFence = (obstacle: string, hasAuthorizer = true): FencePlan => ({
 
 /** Plans the fence, or returns a plan with the first reason why there can be none. */
 const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<FencePlan | UnreadFact> => {
-  const now = await surveyUntilRead(world, (each) => [each.contents, getAccessPart(each, 'acls')], {
-    aspects: SURVEY_WAIT.aspects,
-  })
+  const now = await world.survey(SURVEY_WAIT.aspects, (each) => [each.contents, getAccessPart(each, 'acls')])
   const noAcls = explainNoAcls(now)
   if (noAcls !== null) return planNoFence(noAcls, false)
   if (!restoresData(source)) return planNoFence('no records are restored', false)
@@ -353,7 +351,7 @@ const prepareRepartitionedTopics = async (
   const lifted = new Set(topics)
   const existedAtFence = existing.filter(({ topic }) => lifted.has(topic))
   if (existedAtFence.length === 0) return
-  const now = await surveyUntilRead(world, ({ contents }) => [contents], { aspects: ['contents'], signal })
+  const now = await world.survey(['contents'], ({ contents }) => [contents])
   if (!hasFacts(now, 'contents'))
     throw new KdrError(explainUnread(now, 'contents').unknown, { code: 'not-seen', exit: 'unknown' })
   const repartitioned = existedAtFence.flatMap(({ topic, partitions }) =>

@@ -9,7 +9,7 @@ import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoin
 import { loadPartitions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { LOAD_STALL_TIMEOUT_MS, type PartitionToLoad } from '../../backup/restore/sender.ts'
+import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { LOAD_STEP_ID, PRESERVE_OFFSETS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
@@ -18,6 +18,7 @@ import { advise, type Message } from '../../model/advice.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
+import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, minutes, plural } from '../../units.ts'
 import { coordinateLoaderPods, coordinateShards } from '../shards/coordinator.ts'
@@ -164,7 +165,7 @@ const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Ste
     effect: 'change',
     aspects: ['contents'],
     ...protectStep(restore, noForeignRecordsGuard(restore)),
-    budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
+    budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(
       restore,
       (now) => {
@@ -260,7 +261,7 @@ export const loadRecords = (restore: RestoreContext): Step =>
     effect: 'change',
     aspects: ['contents'],
     ...protectStep(restore, noForeignRecordsGuard(restore)),
-    budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: LOAD_STALL_TIMEOUT_MS },
+    budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(restore, (now) => {
       const { partitions } = restore.plan.value()
       const left = partitions.filter((plan) => countUnloadedRecords(now, plan) > 0n)

@@ -41,7 +41,7 @@ const WAIT_REPORT_INTERVAL_MS = seconds(15)
 /** The access to the cluster that loading needs. The worker processes of a sharded restore have only this much. */
 export type LoadWorld = Pick<
   WriteWorld,
-  'clock' | 'kafka' | 'backup' | 'survey' | 'reportProgress' | 'interruptSignal'
+  'clock' | 'kafka' | 'backup' | 'survey' | 'reportProgress' | 'interruptSignal' | 'stallTimeout'
 > & {
   readonly change: Pick<WritePorts, 'restore'>
 }
@@ -79,6 +79,7 @@ export const buildLoadOptions = (
 
   return {
     bytesPerSecond,
+    stallTimeout: world.stallTimeout,
     stopping: world.interruptSignal,
     progress: (records: number, stored: number) => {
       done += records

@@ -18,7 +18,6 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatInstant, hours, type Instant, parseInstant, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import { surveyUntilRead } from '../polling.ts'
 import { surveyApplications } from '../rebuild/applications.ts'
 import { openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
 import { createClientFence } from './fence.ts'
@@ -230,9 +229,7 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
           },
         }
 
-      const now = await surveyUntilRead(world, ({ contents, rights }) => [contents, rights], {
-        aspects: ['contents', 'rights'],
-      })
+      const now = await world.survey(['contents', 'rights'], ({ contents, rights }) => [contents, rights])
       const fenced = listPlannedTopics(restore).filter((topic) => live.fence.describe(now, topic).isFenced)
       const connect = await findConnectTopics(restore, world, signal)
       // "Ties" are topics that must be opened to clients together. If there is only one stage, they matter only if the

@@ -43,7 +43,7 @@ import { mapConcurrently } from '../../ports/async.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
-import { surveyUntil, surveyUntilRead } from '../polling.ts'
+import { surveyUntil } from '../polling.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
 import { type GroupRestorePlan, listUnrestoredShareGroups } from './consumer-groups.ts'
@@ -98,7 +98,7 @@ const surveyUntilReadable = async (
     world.reportProgress({ detail: `waiting for the offsets and settings of ${nameUnreadable(now)}` }),
   )
   const last = await surveyUntil(world, isReadable, {
-    aspects: ['contents'],
+    survey: () => world.survey(['contents'], ({ contents }) => [contents]),
     every: seconds(2),
     attempts: MAX_SURVEY_ATTEMPTS,
     signal,
@@ -431,9 +431,10 @@ export const reportRestore = (
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
       // Include the aspect `partitions`, which has the ids of the new topics.
-      const now = await surveyUntilRead(world, ({ partitions, contents, rights }) => [partitions, contents, rights], {
-        aspects: ['partitions', 'contents', 'rights', 'declarations'],
-      })
+      const now = await world.survey(
+        ['partitions', 'contents', 'rights', 'declarations'],
+        ({ partitions, contents, rights }) => [partitions, contents, rights],
+      )
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
       const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)

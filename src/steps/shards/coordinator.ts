@@ -179,6 +179,7 @@ const publishNewLoad = async (
   const { archives } = restore.chosen.value()
   const plan: ShardedLoadPlan = {
     schema: 'kdr/restore-plan/1',
+    stallTimeout: world.stallTimeout,
     run,
     by: markers.processes.own,
     of: shardCount,

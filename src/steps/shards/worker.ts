@@ -4,7 +4,6 @@
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
-import { LOAD_STALL_TIMEOUT_MS } from '../../backup/restore/sender.ts'
 import {
   acquireRestoreShard,
   isLoadEndedError,
@@ -23,7 +22,7 @@ import { unique } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
-import { poll } from '../../ports/retry.ts'
+import { DEFAULT_STALL_TIMEOUT_MS, poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
@@ -58,7 +57,7 @@ export interface RestoreWorkerOptions {
   /** Explains how a plan differs from the restore that the operator asked for. Returns null if it matches. */
   readonly explainDifference: (plan: ShardedLoadPlan) => string | null
   /** Creates the access to the cluster, limited to reading the state of these topics. */
-  readonly createWorld: (topics: readonly string[]) => LoadWorld
+  readonly createWorld: (topics: readonly string[]) => Omit<LoadWorld, 'stallTimeout'>
   readonly open: (backup: string, signal: AbortSignal, chosen: ShardedLoadPlan['archives']) => Promise<RestoreChain>
   readonly report: (text: string) => void
 }
@@ -96,12 +95,12 @@ const areTopicsInLoadMode = async (
   const settings = await poll(world.clock, readSettings, {
     until: (all) => !all.includes(null),
     every: LEASE_POLL_INTERVAL_MS,
-    timeout: LOAD_STALL_TIMEOUT_MS,
+    timeout: world.stallTimeout,
     signal,
     onWait,
   })
   if (settings.includes(null))
-    throw new KdrError(`kdr could not read the settings of the topics for ${formatDuration(LOAD_STALL_TIMEOUT_MS)}`, {
+    throw new KdrError(`kdr could not read the settings of the topics for ${formatDuration(world.stallTimeout)}`, {
       code: 'not-seen',
       exit: 'unknown',
       hint: advise`run ${kdr('diagnose')}, check that the topics exist and that kdr may describe them, then run this command again`,
@@ -186,7 +185,10 @@ const loadShard = async (
 ) => {
   const { ports, shard, of, run, report } = options
   const { name, toTime } = plan.options
-  const world = options.createWorld(unique(partitions.map(({ target }) => target)))
+  const world = {
+    ...options.createWorld(unique(partitions.map(({ target }) => target))),
+    stallTimeout: plan.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
+  }
   const chain = await openRestoreChain(
     (one, route) => options.open(one, signal, route),
     plan.options,

@@ -73,8 +73,8 @@ const recordTask = (recording: Recording, step: Step, key: string, getLast: () =
       task.reads.set(toCallKey(read, args), result)
       return result
     })
-    const survey: ReadWorld['survey'] = async (aspects) => {
-      const now = await world.survey(aspects)
+    const survey: ReadWorld['survey'] = async (aspects, selectWanted) => {
+      const now = await world.survey(aspects, selectWanted)
       task.surveys.push(now)
       return now
     }

@@ -268,8 +268,13 @@ const applyWithMark = async (
  * Waits until the API server serves a manifest's kind, which takes a moment after its CustomResourceDefinition was
  * applied. A timeout is ignored here, because `applyLikeKubectl` then reports the unknown kind.
  */
-const waitForKindServed = (client: KubeClient, manifest: KubeManifest, signal: AbortSignal): Promise<unknown> =>
-  poll(systemClock, () => findApiResource(client, manifest, signal), {
+const waitForKindServed = (
+  client: KubeClient,
+  manifest: KubeManifest,
+  wait: RebuildWait,
+  signal: AbortSignal,
+): Promise<unknown> =>
+  poll(systemClock, () => askThroughOutages((attempt) => findApiResource(client, manifest, attempt), wait, signal), {
     until: Boolean,
     every: POLL_INTERVAL_MS,
     timeout: NEW_KIND_TIMEOUT_MS,
@@ -277,21 +282,25 @@ const waitForKindServed = (client: KubeClient, manifest: KubeManifest, signal: A
   })
 
 /** Applies the manifests, and scales up the existing StatefulSets. Each StatefulSet of the cluster gets its mark. */
-const applyAndScale = async (
+export const applyAndScale = async (
   context: KubeRebuildContext,
-  { manifests, statefulSets }: KubeRebuildSource,
+  { manifests, statefulSets }: Pick<KubeRebuildSource, 'manifests' | 'statefulSets'>,
+  wait: RebuildWait,
   signal: AbortSignal,
 ): Promise<void> => {
   const { client } = context
   for (const manifest of manifests) {
-    await waitForKindServed(client, manifest, signal)
-    await applyWithMark(context, manifest, signal).catch((error: unknown) => {
-      if (!isForbiddenNamespace(manifest, error)) throw error
-    })
+    await waitForKindServed(client, manifest, wait, signal)
+    // Each attempt reads the object first, and so finds a write whose answer was lost.
+    await askThroughOutages((attempt) => applyWithMark(context, manifest, attempt), wait, signal).catch(
+      (error: unknown) => {
+        if (!isForbiddenNamespace(manifest, error)) throw error
+      },
+    )
   }
 
   const scaled = statefulSets.map(({ statefulSet }) => statefulSet)
-  const claims = await listStatefulSetClaims(client, scaled, signal)
+  const claims = await askThroughOutages((attempt) => listStatefulSetClaims(client, scaled, attempt), wait, signal)
   for (const { statefulSet, replicas } of statefulSets)
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal, replicas)
 }
@@ -345,20 +354,21 @@ export const deployKubeCluster = async (
 
   // The deletion of a namespace releases its volumes, so it must end before the check for them.
   for (const { metadata } of plan.lostNamespaces) await waitForNamespaceDeletion(client, metadata.name, request, signal)
-  await refuseUnboundVolumes(context, lost, signal)
+  await askThroughOutages((attempt) => refuseUnboundVolumes(context, lost, attempt), request, signal)
   // If an earlier rebuild has begun, the data on the claims is that of the new cluster.
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
 
   for (const namespace of plan.lostNamespaces) await createLostNamespace(client, namespace, signal)
-  const existing = await listClusterStatefulSets(client, selectors, signal)
-  for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost))
+  const listClaims = async (attempt: AbortSignal) =>
+    listStatefulSetClaims(client, await listClusterStatefulSets(client, selectors, attempt), attempt)
+  for (const claim of (await askThroughOutages(listClaims, request, signal)).filter(isClaimLost))
     await deleteLostClaim(client, claim, signal)
 
   const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
-  await applyAndScale(context, first, signal)
+  await applyAndScale(context, first, request, signal)
   await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), request, signal)
 
-  await applyAndScale(context, brokers, signal)
+  await applyAndScale(context, brokers, request, signal)
   await waitForStatefulSets(context, () => true, request, signal)
 
   // `registered` asks Kafka whether every broker is registered. Only then is the rebuild finished.

@@ -1,4 +1,4 @@
-// Lets the waits of a rebuild outlast an outage of the API server or of an image registry.
+// Lets the waits and writes of a rebuild outlast an outage of the API server or of an image registry.
 import type { V1Pod } from '@kubernetes/client-node'
 import { errorMessage, type KdrError } from '../../../errors.ts'
 import type { DeployRequest } from '../../../ports/platform.ts'
@@ -15,7 +15,7 @@ const RETRY_INTERVAL_MS = seconds(1)
 /** Ends an attempt whose connection has stalled. An attempt makes several requests. */
 const ATTEMPT_TIMEOUT_MS = seconds(30)
 
-/** Repeats `ask` until the API server answers. It may write only what it has just read to be missing. */
+/** Repeats `ask` until the API server answers. If it writes, a second attempt must change nothing more. */
 export const askThroughOutages = async <T>(
   ask: (signal: AbortSignal) => Promise<T>,
   { report, stallTimeout = 0, confirmLock }: RebuildWait,

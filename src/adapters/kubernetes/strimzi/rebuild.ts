@@ -71,7 +71,11 @@ interface StrimziRebuild extends RebuildWait {
  * Polls until `findPending` returns null instead of a text about what is still missing. Without `timeout`, only the
  * signal ends the wait.
  */
-const waitFor = (rebuild: StrimziRebuild, findPending: () => Promise<string | null>, timeout?: Millis) => {
+const waitFor = (
+  rebuild: StrimziRebuild,
+  findPending: (attempt: AbortSignal) => Promise<string | null>,
+  timeout?: Millis,
+) => {
   const { report, signal } = rebuild
   let reported: string | null = null
   return poll(systemClock, () => askThroughOutages(findPending, rebuild, signal), {
@@ -91,19 +95,28 @@ const waitFor = (rebuild: StrimziRebuild, findPending: () => Promise<string | nu
 const mergeInto = ({ client, signal }: StrimziRebuild, object: KubeManifest, body: object, subresource?: 'status') =>
   patchKubeObject(client, object, { type: 'merge-patch+json', body, ...omitUndefined({ subresource }) }, signal, {})
 
+/** Repeats `work` after a missed answer. It gets the rebuild with the signal of one attempt. */
+const repeatThroughOutages = <T>(rebuild: StrimziRebuild, work: (attempt: StrimziRebuild) => Promise<T>): Promise<T> =>
+  askThroughOutages((signal) => work({ ...rebuild, signal }), rebuild, rebuild.signal)
+
 /** Creates an object from the backup. If it already exists, it is left as it is. */
-const createSaved = async (
-  { client, signal }: StrimziRebuild,
+const createSaved = (
+  rebuild: StrimziRebuild,
   object: StrimziObject,
   annotations?: Readonly<Record<string, string>>,
 ): Promise<void> => {
-  const created = await createKubeObject(client, toCreatableObject(object, annotations), signal).catch(
-    onCode(null, 'conflict'),
-  )
-  // Only Helm's objects need kdr removed as their field manager. Argo CD and Flux override conflicts, and there may be
-  // thousands of objects.
-  if (created?.metadata.annotations?.[HELM_RELEASE_ANNOTATION])
-    await releaseManagedFields(client, () => created, signal)
+  let wasSent = false
+  return repeatThroughOutages(rebuild, async ({ client, signal }) => {
+    const found = wasSent ? await findObject(client, object, signal) : null
+    wasSent = true
+    const created =
+      found ??
+      (await createKubeObject(client, toCreatableObject(object, annotations), signal).catch(onCode(null, 'conflict')))
+    // Only Helm's objects need kdr removed as their field manager. Argo CD and Flux override conflicts, and there may
+    // be thousands of objects.
+    if (created?.metadata.annotations?.[HELM_RELEASE_ANNOTATION])
+      await releaseManagedFields(client, () => created, signal)
+  })
 }
 
 const TOPIC_FINALIZER = 'strimzi.io/topic-operator'
@@ -116,11 +129,11 @@ const removeTopicFinalizer = async (rebuild: StrimziRebuild, topic: StrimziObjec
 
 /** Lets the deleted KafkaTopics of the old cluster go. Otherwise the new Topic Operator would delete their topics. */
 const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
-  const { client, state, signal } = rebuild
+  const { client, state } = rebuild
   if (state.deletedTopics.length === 0) return
   for (const topic of state.deletedTopics) await removeTopicFinalizer(rebuild, topic)
-  await waitFor(rebuild, async () => {
-    const topics = await listClusterObjects(client, 'KafkaTopic', signal, state.name)
+  await waitFor(rebuild, async (attempt) => {
+    const topics = await listClusterObjects(client, 'KafkaTopic', attempt, state.name)
     const stillDeleting = topics.find(({ metadata }) => metadata.deletionTimestamp !== undefined)?.metadata
     return stillDeleting === undefined
       ? null
@@ -131,10 +144,10 @@ const releaseDeletedTopics = async (rebuild: StrimziRebuild): Promise<void> => {
 const createNamespace = async (rebuild: StrimziRebuild): Promise<void> => {
   const { client, source, signal } = rebuild
   const namespace = toCoreObject('Namespace', client.namespace)
-  await waitFor(rebuild, async () => {
-    if ((await findObject(client, namespace, signal))?.metadata.deletionTimestamp === undefined) return null
-    for (const topic of await listClusterObjects(client, 'KafkaTopic', signal))
-      await removeTopicFinalizer(rebuild, topic)
+  await waitFor(rebuild, async (attempt) => {
+    if ((await findObject(client, namespace, attempt))?.metadata.deletionTimestamp === undefined) return null
+    for (const topic of await listClusterObjects(client, 'KafkaTopic', attempt))
+      await removeTopicFinalizer({ ...rebuild, signal: attempt }, topic)
     return `namespace ${client.namespace} is Terminating: ${formatClientKubectl(client, `describe namespace ${client.namespace}`, 'cluster')} shows what is left`
   })
 
@@ -162,8 +175,8 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
     const { name = '', uid, labels = {} } = lost.metadata ?? {}
     const claim = { ...toCoreObject('PersistentVolumeClaim', name), metadata: { name, labels } }
     await deleteLostClaim(client, lost, signal)
-    await waitFor(rebuild, async () =>
-      (await listResources(client, 'persistentvolumeclaims', signal)).some(({ metadata }) => metadata?.uid === uid)
+    await waitFor(rebuild, async (attempt) =>
+      (await listResources(client, 'persistentvolumeclaims', attempt)).some(({ metadata }) => metadata?.uid === uid)
         ? `volume claim ${name} is being deleted`
         : null,
     )
@@ -176,8 +189,8 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
     await createClaim(claim, volume)
   }
 
-  await waitFor(rebuild, async () => {
-    const claims = await listResources(client, 'persistentvolumeclaims', signal)
+  await waitFor(rebuild, async (attempt) => {
+    const claims = await listResources(client, 'persistentvolumeclaims', attempt)
     const unbound = state.kept.find((volume) =>
       claims.every(({ spec, status }) => spec?.volumeName !== volume.metadata?.name || status?.phase !== 'Bound'),
     )
@@ -186,9 +199,9 @@ const createClaims = async (rebuild: StrimziRebuild): Promise<void> => {
 }
 
 const waitForPause = (rebuild: StrimziRebuild): Promise<unknown> => {
-  const { client, state, signal } = rebuild
-  return waitFor(rebuild, async () =>
-    isPauseInEffect(await readKafkaResource(client, state.name, signal))
+  const { client, state } = rebuild
+  return waitFor(rebuild, async (attempt) =>
+    isPauseInEffect(await readKafkaResource(client, state.name, attempt))
       ? null
       : `Strimzi has not paused Kafka ${state.name} yet. If this lasts, restart its Cluster Operator, ` +
         `and check that it watches namespace ${client.namespace} and has its RoleBindings there`,
@@ -242,9 +255,9 @@ const restoreCertificates = async (rebuild: StrimziRebuild): Promise<void> => {
   for (const suffix of DEPLOYMENT_SUFFIXES)
     await remove({ apiVersion: 'apps/v1', kind: 'Deployment', metadata: { name: `${name}-${suffix}` } })
   for (const podSet of await listClusterObjects(client, 'StrimziPodSet', signal, name)) await remove(podSet)
-  await waitFor(rebuild, async () => {
+  await waitFor(rebuild, async (attempt) => {
     const labelSelector = `${STRIMZI_CLUSTER_LABEL}=${name},strimzi.io/kind=Kafka`
-    const [pod] = await listResources(client, 'pods', signal, { labelSelector })
+    const [pod] = await listResources(client, 'pods', attempt, { labelSelector })
     return pod === undefined ? null : `pod ${pod.metadata?.name} is stopping`
   })
 
@@ -288,17 +301,19 @@ const findPendingUser = async ({ client, state, signal }: StrimziRebuild): Promi
 }
 
 const waitForCluster = async (rebuild: StrimziRebuild, registered: DeployRequest['registered']): Promise<void> => {
-  const { client, state, signal } = rebuild
-  const read = () => readKafkaResource(client, state.name, signal)
-  await waitFor(rebuild, async () => {
+  const { client, state } = rebuild
+  const read = (attempt: AbortSignal) => readKafkaResource(client, state.name, attempt)
+  await waitFor(rebuild, async (attempt) => {
     if ((await registered?.()) ?? true) return null
-    const problem = (await read()).status?.conditions?.find(({ type }) => type === 'NotReady')?.message
+    const problem = (await read(attempt)).status?.conditions?.find(({ type }) => type === 'NotReady')?.message
     return `Strimzi is starting the nodes of Kafka ${state.name}${problem === undefined ? '' : `: ${problem}`}`
   })
   await waitFor(
     rebuild,
-    async () =>
-      hasStrimziCondition(await read(), 'Ready') ? findPendingUser(rebuild) : `Kafka ${state.name} is not Ready yet`,
+    async (attempt) =>
+      hasStrimziCondition(await read(attempt), 'Ready')
+        ? findPendingUser({ ...rebuild, signal: attempt })
+        : `Kafka ${state.name} is not Ready yet`,
     OPERATORS_TIMEOUT_MS,
   )
 }
@@ -328,12 +343,14 @@ export const rebuildStrimziCluster = async (
   // The Kafka has this mark until the rebuild is finished. It says whether the nodes start on new or on kept volumes.
   const mark = keptVolumes === null ? 'new' : 'kept'
 
-  const setRebuildMark = async (value: string | null) =>
-    annotateStrimziResource(
-      client,
-      await readKafkaResource(client, name, signal),
-      { [REBUILD_MARK_ANNOTATION]: value },
-      signal,
+  const setRebuildMark = (value: string | null) =>
+    repeatThroughOutages(rebuild, async ({ signal: attempt }) =>
+      annotateStrimziResource(
+        client,
+        await readKafkaResource(client, name, attempt),
+        { [REBUILD_MARK_ANNOTATION]: value },
+        attempt,
+      ),
     )
 
   // The kept volumes get the policy Retain first, so that nothing that follows can delete them.
@@ -363,10 +380,10 @@ export const rebuildStrimziCluster = async (
   if (state.needsIds) {
     // The operator writes the status when it sees the pause, and would overwrite an id that came before.
     await waitForPause(rebuild)
-    await restoreIds(rebuild)
+    await repeatThroughOutages(rebuild, restoreIds)
   }
 
-  await unpauseKafka(client, name, signal)
+  await askThroughOutages((attempt) => unpauseKafka(client, name, attempt), rebuild, signal)
   await waitForCluster(rebuild, registered)
   await setRebuildMark(null)
 }

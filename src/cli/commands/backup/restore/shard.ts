@@ -75,7 +75,7 @@ const buildShardLoadWorld = (
   topics: readonly string[],
   signal: AbortSignal,
   onProgress: LoadWorld['reportProgress'],
-): LoadWorld => {
+): Omit<LoadWorld, 'stallTimeout'> => {
   if (world.write === null) throw new Error('loading needs a world with a write half')
   let lastSurvey: Survey | null = null
   return {

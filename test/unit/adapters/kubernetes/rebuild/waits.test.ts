@@ -1,16 +1,39 @@
-// A rebuild waits for its pods while the API server or the image registry fails.
+// A rebuild applies its manifests and waits for its pods while the API server or the image registry fails.
 import { writeFileSync } from 'node:fs'
-import { createServer } from 'node:http'
+import { createServer, type Server } from 'node:http'
 import path from 'node:path'
+import { json } from 'node:stream/consumers'
 import { describe, expect, it } from 'vitest'
 import { openKubeClient } from '../../../../../src/adapters/kubernetes/client.ts'
 import { parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
-import { waitForStatefulSets } from '../../../../../src/adapters/kubernetes/rebuild/deploy.ts'
+import { applyAndScale, waitForStatefulSets } from '../../../../../src/adapters/kubernetes/rebuild/deploy.ts'
 import type { RebuildWait } from '../../../../../src/adapters/kubernetes/rebuild/waits.ts'
 import { makePod, makeStatefulSet } from '../../../../helpers/kubernetes-objects.ts'
 import { listenOnLoopback } from '../../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { createTempFolder, removeFolder } from '../../../../helpers/temp-folder.ts'
+
+const withServer = async (server: Server, work: (context: Parameters<typeof applyAndScale>[0]) => Promise<void>) => {
+  const cluster = { server: `http://127.0.0.1:${await listenOnLoopback(server)}`, 'insecure-skip-tls-verify': true }
+  const folder = createTempFolder('waits')
+  const kubeconfig = path.join(folder, 'config')
+  const config = {
+    apiVersion: 'v1',
+    'current-context': 'c',
+    clusters: [{ name: 'c', cluster }],
+    users: [{ name: 'u', user: { token: 't' } }],
+    contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }],
+  }
+  writeFileSync(kubeconfig, JSON.stringify(config))
+  try {
+    const client = openKubeClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
+    await work({ client, selectors: parseRoleSelectors({}) })
+  } finally {
+    server.closeAllConnections()
+    server.close()
+    removeFolder(folder)
+  }
+}
 
 /** What one poll meets: an HTTP status, a closed connection, or a pod that waits. After the last, all pods are ready. */
 type Round = number | 'lost' | { readonly reason: string; readonly message: string }
@@ -29,28 +52,10 @@ const wait = async (rounds: readonly Round[], options: RebuildWait = {}): Promis
     else if (url.includes('/pods') && round) list(makePod({ phase: 'Pending', status: { state: { waiting: round } } }))
     else list()
   })
-  const cluster = { server: `http://127.0.0.1:${await listenOnLoopback(server)}`, 'insecure-skip-tls-verify': true }
-  const folder = createTempFolder('waits')
-  const kubeconfig = path.join(folder, 'config')
-  const config = {
-    apiVersion: 'v1',
-    'current-context': 'c',
-    clusters: [{ name: 'c', cluster }],
-    users: [{ name: 'u', user: { token: 't' } }],
-    contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }],
-  }
-  writeFileSync(kubeconfig, JSON.stringify(config))
   const lines: string[] = []
-  try {
-    const client = openKubeClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
-    const request = { stallTimeout: 60_000, report: (line: string) => lines.push(line), ...options }
-    await waitForStatefulSets({ client, selectors: parseRoleSelectors({}) }, () => true, request, NO_ABORT)
-    return lines
-  } finally {
-    server.closeAllConnections()
-    server.close()
-    removeFolder(folder)
-  }
+  const request = { stallTimeout: 60_000, report: (line: string) => lines.push(line), ...options }
+  await withServer(server, (context) => waitForStatefulSets(context, () => true, request, NO_ABORT))
+  return lines
 }
 
 const failedPull = (message: string) => ({ reason: 'ErrImagePull', message })
@@ -88,4 +93,27 @@ describe.concurrent('the wait for the pods of a rebuild', () => {
     const confirmLock = () => (isLost ? Promise.reject(new Error('lock lost')) : Promise.resolve())
     await expect(wait([503], { report, confirmLock })).rejects.toThrow('lock lost')
   })
+})
+
+it('finds an object whose creation has lost its answer, and does not write it again', async () => {
+  const writes: string[] = []
+  let stored: unknown
+  const server = createServer(async (request, response) => {
+    const send = (code: number, body: unknown) =>
+      response.writeHead(code, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+    if (request.method !== 'GET') {
+      writes.push(`${request.method}`)
+      stored = await json(request)
+      request.socket.destroy()
+    } else if (request.url === '/api/v1')
+      send(200, { resources: [{ name: 'configmaps', kind: 'ConfigMap', namespaced: true }] })
+    else if (request.url?.includes('/persistentvolumeclaims')) send(200, { metadata: {}, items: [] })
+    else if (request.url?.includes('/configmaps/') && stored) send(200, stored)
+    else send(404, { kind: 'Status', code: 404 })
+  })
+  const manifests = [{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'settings', namespace: 'kafka' } }]
+  await withServer(server, (context) =>
+    applyAndScale(context, { manifests, statefulSets: [] }, { stallTimeout: 5000 }, NO_ABORT),
+  )
+  expect(writes).toEqual(['POST'])
 })

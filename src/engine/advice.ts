@@ -6,6 +6,8 @@
 // 3. Otherwise kdr advises a resume. A plain resume is advised only if it can end differently: after an interruption, a
 //    timeout or missing information, and never twice for the same failure.
 // 4. Finally, `concludeAdvice` keeps a refused command from advising itself, and adds the flags of a missing approval.
+//
+// If a node fails during a restore, the restore advises its recovery, and that recovery advises the resume.
 
 import { compact, unique } from '../collections.ts'
 import type { AdvisedCommand } from '../message.ts'
@@ -23,11 +25,12 @@ import {
   toAdviceRecord,
 } from '../model/advice.ts'
 import { MACHINE_FLAGS, omitBrokerFlags, omitFlags, splitShellWords } from '../model/kdr-command.ts'
-import { DIAGNOSIS_ASPECTS, nameNextCommand, type Survey } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, nameNextCommand, needsServerRepair, type Survey } from '../model/survey.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import { ApprovalMissingError, joinGrantFlags } from './approval.ts'
 import type { RunContext } from './context.ts'
 import type { RehearsalDeps } from './interaction.ts'
+import { expectsRunningNodes } from './outage.ts'
 import type { JudgedRun } from './verdict.ts'
 
 type AdviceDeps = Pick<RehearsalDeps<never>, 'scenario' | 'options' | 'observe' | 'diagnose' | 'interrupt' | 'typed'>
@@ -93,9 +96,42 @@ const isPlainDiagnosis = (command: AdvisedCommand | null): boolean =>
 export const adviseAfterRefusal = async (deps: AdviceDeps, hint: Message | null): Promise<Message | null> =>
   (await overruleRefusalHint(deps, hint)) ?? hint
 
+/** Returns the repair that a restore needs before its resume, if a node has failed under it. Otherwise returns null. */
+const adviseRepairBeforeResume = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
+  const { deps, past, failure } = context
+  const hasFailed = failure !== null || end.outcome === 'unknown' || end.outcome === 'failed'
+  if (!hasFailed || !context.changed || !expectsRunningNodes(context) || deps.interrupt.signal.aborted) return null
+  const now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal).catch(() => null)
+  // Without a platform, kdr can start no node.
+  if (now === null || !now.members.known || now.members.value.length === 0) return null
+  const diagnosis = deps.diagnose(now)
+  if (!needsServerRepair(diagnosis)) return failure?.isSecondFailure ? kdr('recover') : null
+
+  const { command, byHand } = askDiagnosis(deps, now)
+  if (diagnosis.verdict === 'complete-loss') return command ?? byHand
+  const resume = kdr('runs', 'resume', past.run)
+  if (command === null) return byHand && advise`${byHand}. Then continue the restore: ${resume}`
+  context.journal.tryRecord({
+    type: 'note',
+    text: advise`repair the cluster first, then resume this run. ${kdr('recover')} does both`,
+  })
+  return command
+}
+
+/** Returns the resume of a restore, if this run has repaired the servers under it. Otherwise returns null. */
+const adviseWaitingRestore = ({ deps, surveyMemory: { last } }: RunContext, end: JudgedRun): Message | null => {
+  const isRepaired = end.exit === 'ok' || end.exit === 'breached' || end.verdict.cause === 'nothing-to-recover'
+  if (!isRepaired || last === null || !canAskDiagnosis(deps) || deps.scenario.restoresData === true) return null
+  const restore = deps.findWaitingRestore?.(last) ?? null
+  return restore === null || needsServerRepair(deps.diagnose(last)) ? null : kdr('runs', 'resume', restore)
+}
+
 /** Returns the hint for a run that has ended, or null if there is nothing to advise. */
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
   const { deps, world, failure, surveyMemory } = context
+  const aboutRestore = (await adviseRepairBeforeResume(context, end)) ?? adviseWaitingRestore(context, end)
+  if (aboutRestore !== null) return aboutRestore
+
   // A second failure is one that this run is not about, such as another broker that dies during the recovery.
   const isSecondFailure = failure?.isSecondFailure === true
   if (end.outcome === 'refused' && !isSecondFailure) {

@@ -42,7 +42,3 @@ export const listUnseenSets = ({ members }: Survey, sets: readonly CutOffSet[]):
         ({ workload }) => workload.known && workload.value?.kind === 'StatefulSet' && workload.value.name === name,
       ),
   )
-
-export const describeCutOffSets = (sets: readonly CutOffSet[], folder: string): string =>
-  `StatefulSet ${sets.map(({ name }) => name).join(', ')} may be DELETED: kdr was cut off while it recreated it. ` +
-  `A resume creates it from ${sets.map(({ file }) => `${folder}/${file}`).join(', ')}`

@@ -163,6 +163,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly store: RunStore
   /** Where to find earlier runs for the same failure. If this is omitted, kdr looks only in `store`. */
   readonly incidentSources?: IncidentSources
+  /** Finds the restore of this cluster that waits for a resume. A recovery of its servers advises that at its end. */
+  readonly findWaitingRestore?: (now: Survey) => string | null
   readonly lock: RunLock
   /**
    * Copies the journal to the backup store, so that colleagues can see the run and take it over. Its signal `lost`

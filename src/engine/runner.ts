@@ -5,8 +5,8 @@
 //    The engine's word for a dry run is "rehearsal".
 // 3. For a new run, save a survey.
 // 4. Execute the steps in order (walk.ts and live.ts).
-// 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, choose the advice, run the
-//    team's own closing steps, and write the last line of the journal.
+// 5. Whether the steps have succeeded or not: judge the result, undo temporary changes, list those that are left,
+//    choose the advice, run the team's own closing steps, and write the last line of the journal.
 
 import { createHash } from 'node:crypto'
 import { omitUndefined, pick } from '../collections.ts'
@@ -42,6 +42,7 @@ import {
 } from './journal-values.ts'
 import { reportLeftChanges } from './left-changes/ending.ts'
 import { createLiveInterpreter } from './live.ts'
+import { watchForOutage } from './outage.ts'
 import { RunHalt } from './outcome.ts'
 import { findStepPosition, toOutlineField, withoutStepNumber } from './outline.ts'
 import { finishOwnSteps } from './own-steps/ending.ts'
@@ -360,7 +361,10 @@ const runLocked = async (
     ownStepRunner.requireManualAnswers()
     await walkRunbook(
       weaveOwnSteps(parts, deps.ownSteps),
-      createLiveInterpreter(context, (step, key) => ownStepRunner.run(step, key)),
+      watchForOutage(
+        context,
+        createLiveInterpreter(context, (step, key) => ownStepRunner.run(step, key)),
+      ),
     )
     // A resumed run skips the items of a loop that need no more work, such as a broker that is healthy by now. Run the
     // team's own steps that are still due for those items, and note the changes whose end was never journalled.

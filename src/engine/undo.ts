@@ -4,7 +4,7 @@
 
 import { pick } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
-import { advise, kdr, type Message } from '../model/advice.ts'
+import { advise, type Message } from '../model/advice.ts'
 import { raceAbort } from '../ports/async.ts'
 import { minutes } from '../units.ts'
 import { describeRefusal, runGuards } from './approval.ts'
@@ -67,7 +67,7 @@ export const undoTemporaryChanges = async (context: RunContext): Promise<void> =
   for (const step of context.undoSteps.values()) {
     const why = await runUndoStep(context, step).catch(errorMessage)
     if (why === null) continue
-    const text = advise`NOT DONE: ${step.title}: ${why}. ${kdr('diagnose')} prints the command that does it`
+    const text = advise`NOT DONE: ${step.title}: ${why}`
     context.journal.tryRecord({ type: 'note', text })
   }
 }

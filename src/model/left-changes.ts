@@ -108,6 +108,9 @@ export type DescribedChange<Text = Message> = LeftChange & {
   readonly commands: readonly Text[]
 }
 
+export const formatLeftChange = (change: DescribedChange<unknown>): string =>
+  change.state === 'unchecked' ? `${change.what} (not checked: ${change.why})` : change.what
+
 /** Lists the items of one kind that are, or may be, still there. */
 export const listLeftItems = <Kind extends LeftKind>(
   changes: readonly (TemporaryChange & Partial<LeftState>)[],

@@ -547,6 +547,13 @@ export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
   verdict !== 'at-risk' &&
   incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
 
+/** Whether brokers or their quorum need a repair, which no restore makes. Missing data is no such failure. */
+export const needsServerRepair = (diagnosis: Diagnosis): boolean => {
+  const { verdict, storedData, mainLayer, next } = diagnosis
+  if (verdict === 'unknown' || (verdict === 'complete-loss' && storedData === 'missing')) return false
+  return isKafkaFailing(diagnosis) || (next[0] === 'recover' && (mainLayer === 'quorum' || mainLayer === 'brokers'))
+}
+
 /** Tells whether a KRaft election may be under way: a controller is down, and brokers that answer reach no leader. */
 export const mayBeElecting = ({ coordination, members: nodes, brokers }: Survey): boolean =>
   coordination.known &&

@@ -132,6 +132,10 @@ export const buildVerdict = (given: Partial<RunVerdict>): RunVerdict => ({
   ...given,
 })
 
+/** Lists the follow-ups for people. One of the kind `lift-fence` only repeats for scripts what `left` says. */
+export const listShownFollowUps = ({ followUps = [], left }: Partial<RunVerdict> = {}): readonly FollowUp[] =>
+  followUps.filter(({ kind }) => kind !== 'lift-fence' || !left?.some((change) => change.kind === 'fence'))
+
 export const isIncomplete = ({ cause }: RunVerdict): boolean => cause === 'incomplete'
 
 /** The outcome in one word, for programs that get no exit code: own steps and pagers. */

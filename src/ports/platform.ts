@@ -99,7 +99,8 @@ export interface PlatformCommands {
 }
 
 /** Returns a kubectl command with the cluster's namespace and context. */
-export const formatKubectl = ({ cli }: PlatformCommands, args: string): string => cli?.(args) ?? `kubectl ${args}`
+export const formatKubectl = ({ cli }: Pick<PlatformCommands, 'cli'>, args: string): string =>
+  cli?.(args) ?? `kubectl ${args}`
 
 /**
  * One data directory as a tar. It is gzipped, because ZooKeeper's logs are mostly preallocated zeros. Reading it throws

@@ -10,6 +10,7 @@ import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
+import type { DescribedChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import {
   capitalizeSentence,
@@ -36,6 +37,8 @@ export interface HandoverDiagnosis {
   /** The command that the diagnosis names, or what to do instead; null: nothing. */
   readonly next: string | null
   readonly doNot: readonly string[]
+  /** True if `next` must come before a resume. */
+  readonly comesFirst?: boolean
 }
 
 export interface HandoverLock extends RunActor {
@@ -55,6 +58,7 @@ export interface HandoverRequest {
   readonly resumable: string | null
   /** The current diagnosis, or a text that says why kdr could not take a survey. */
   readonly now: HandoverDiagnosis | string
+  readonly left?: readonly DescribedChange<string>[]
   /** The holder of the lock, null if it is free, or a text that says why kdr could not tell. */
   readonly lock: HandoverLock | string | null
   /** The warnings about what not to do in this kind of failure. They are used if kdr could not take a survey. */
@@ -84,6 +88,8 @@ export interface Handover {
   readonly step: StepPosition | null
   readonly happened: readonly string[]
   readonly now: readonly string[]
+  /** What this and other unfinished or abandoned runs have left changed in the cluster. */
+  readonly left: readonly DescribedChange<string>[]
   readonly underWay: string | null
   readonly next: string | null
   readonly doNot: readonly string[]
@@ -154,6 +160,7 @@ const describeCurrentWork = (request: HandoverRequest): string | null => {
 const findNextAction = (request: HandoverRequest): string | null => {
   const { now, finished } = request
   if (isWorking(request)) return request.follow
+  if (typeof now !== 'string' && now.comesFirst && now.next !== null) return now.next
   if (request.resumable !== null) return request.resumable
   if (typeof now !== 'string' && now.next !== null) return now.next
   return finished?.hint ?? (finished?.outcome === 'recovered' ? request.report : request.diagnose)
@@ -218,6 +225,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     step: unreadable === null ? (findCurrentStep(lines) ?? null) : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     now: compact([current, lastSampleText]),
+    left: request.left ?? [],
     underWay: describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),

@@ -9,7 +9,7 @@ import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
-import { isRunOfScenario } from '../model/run-id.ts'
+import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import type { RunFolder, RunStore, SharedRunInfo } from '../ports/run-store.ts'
 import { hours, parseInstant } from '../units.ts'
@@ -56,7 +56,9 @@ const findRunEnd = (
   if (last?.type !== 'run.finished') return null
   const end = readRunEnd(last, lines)
   const withHint = (hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
-  if (abandoned !== null) return withHint(adviseAfterAbandonment(abandoned))
+  // The commands of the left changes would resume or abandon the run. The diagnosis has the present list.
+  const { left: _, ...verdict } = end.verdict
+  if (abandoned !== null) return { ...withHint(adviseAfterAbandonment(abandoned)), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
   return withHint(kdr('drill', started.scenario, '--simulated'))
@@ -124,6 +126,15 @@ export const resolveRunId = (store: RunStore, text: string): string => {
 /** Reads all runs, newest first. */
 export const listRunSummaries = (store: RunStore): readonly RunSummary[] =>
   store.list().map((run) => readRunSummary(store, run))
+
+/** How many of the newest journals kdr searches for the runs on a cluster. */
+const MAX_RECENT_RUNS = 30
+
+/** Reads the newest runs one by one, without the verifications. */
+export function* listRecentRuns(store: RunStore): Generator<RunSummary> {
+  const runs = store.list().filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  for (const run of runs.slice(0, MAX_RECENT_RUNS)) yield readRunSummary(store, run)
+}
 
 /** Reads the runs whose id names one of these scenarios, newest first. It opens no other journal. */
 export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): readonly RunSummary[] =>

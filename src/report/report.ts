@@ -11,9 +11,10 @@ import { isRoutineResult, listUnreadableLogs, readLoss, readNoteKind, readRunEnd
 import { kdr, spellCommands } from '../model/advice.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
+import { formatLeftChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
-import { formatFollowUp, isIncomplete } from '../model/verdict.ts'
+import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
 import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
 import {
   capitalizeSentence,
@@ -142,7 +143,10 @@ const listActionItems = (
   return {
     immediate: compact([
       next,
-      ...(draft.verdict?.followUps ?? []).map((each) => capitalizeSentence(formatFollowUp(each, Infinity))),
+      ...(draft.verdict?.left ?? []).map(
+        (each) => `Left changed: ${formatLeftChange(each)}. ${each.undo}: ${each.commands.join('; ')}`,
+      ),
+      ...listShownFollowUps(draft.verdict ?? {}).map((each) => capitalizeSentence(formatFollowUp(each, Infinity))),
       draft.cause.text !== null && `Find out why this happened: ${draft.cause.text}`,
       earlier !== null && `Repair what was wrong before the run: ${earlier}`,
       ...listSkippedSteps(lines).map((name) => `Do what was skipped: ${name}`),

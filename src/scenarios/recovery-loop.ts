@@ -31,7 +31,13 @@ export interface DiagnosedState {
   /** The arguments after `kdr` that kdr diagnose advises, with the open run taken into account. */
   readonly next: readonly string[]
   /** The run that holds the lock or waits for a resume. `mayWork` is true if it may still be running. */
-  readonly openRun: { readonly id: string; readonly scenario: string | null; readonly mayWork: boolean } | null
+  readonly openRun: {
+    readonly id: string
+    readonly scenario: string | null
+    readonly mayWork: boolean
+    /** Set for a restore that needs running servers. `hadOutage`: a node has failed under it. */
+    readonly restore?: { readonly hadOutage: boolean }
+  } | null
   /** Clients have a problem that no recovery repairs. `diagnosis` is only about the servers, and does not show it. */
   readonly clientsNeedRepair?: boolean
 }
@@ -45,6 +51,8 @@ export interface RecoveryRequest {
   readonly broker: number | null
   /** The run to continue; null: a new one. */
   readonly resume: string | null
+  /** The crashed restore whose lock the run takes. */
+  readonly takeOver?: string
 }
 
 export interface RecoveryLoopDeps<State extends DiagnosedState> {
@@ -148,11 +156,22 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
 
   // `next` is either `runs resume …` or `recover SCENARIO …`. Any other command, and a rebuild, is for a person.
   const resumed = next[0] === 'runs' ? openRun : null
+  // A person may have stopped a restore on purpose, so kdr continues it only after the failure of a node.
+  if (resumed?.restore?.hadOutage && resumed.scenario !== null)
+    return { scenario: resumed.scenario, broker: null, resume: resumed.id }
   const scenario = SCENARIOS.find(({ id }) => id === (resumed === null ? next[1] : resumed.scenario))
   if (scenario === undefined || scenario.rebuilds === true) return 'decision'
-  if (![null, takeOver].includes(readFlag(next, '--take-over'))) return 'decision'
+  // The resume of a crashed restore would take its lock too, so the repair before it may.
+  const lockedBy = readFlag(next, '--take-over')
+  const takesLock = lockedBy !== null && lockedBy !== takeOver
+  if (takesLock && openRun?.restore === undefined) return 'decision'
   const broker = readFlag(next, '--broker')
-  return { scenario: scenario.id, broker: broker === null ? null : Number(broker), resume: resumed?.id ?? null }
+  return {
+    scenario: scenario.id,
+    broker: broker === null ? null : Number(broker),
+    resume: resumed?.id ?? null,
+    ...(takesLock && { takeOver: lockedBy }),
+  }
 }
 
 /** Tells whether waiting may help: an election may be under way, or replicas may be catching up by themselves. */

@@ -27,6 +27,7 @@ import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { noteFinishedRestore, type StoreOpener } from '../steps/restore/note-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
+import { findRestoreOutage } from '../steps/restore/outage.ts'
 import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { listPlannedTopics } from '../steps/restore/plan-views.ts'
@@ -87,6 +88,7 @@ export const buildRestoreRunbook = (
     objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0 },
     aspects: ['contents', 'rights', 'clients', 'declarations'],
     topics: () => topics(),
+    outageWatch: { find: findRestoreOutage },
     outline: toOutline(RESTORE_STEPS),
     steps: (options) => {
       const tracker = trackRestoreTopics(options, getChainOpener(options))

@@ -27,6 +27,7 @@ import type { DataRecoveryOptions, RecoveryStoreOpener } from '../steps/data/con
 import type { ZkSnapshotFiles } from '../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../steps/registry/assess.ts'
+import { findRestoreOutage } from '../steps/restore/outage.ts'
 import { assignBrokersToIdlessNodes } from '../survey/brokers.ts'
 import type { ProjectedDisaster } from '../survey/projection-disasters.ts'
 import type { Millis } from '../units.ts'
@@ -237,6 +238,9 @@ const isCommandOf =
     [id, ...aliases].some((name) => name === words[1]) &&
     (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
 
+/** The tasks that build a cluster. Once one has passed, a resume of the rebuild starts no node. */
+export const DEPLOYING_TASKS: readonly string[] = ['apply-deployment', 'start-on-kept-volumes']
+
 /** Turns a scenario into a runbook. */
 export const loadRunbook = async (
   scenario: Scenario,
@@ -257,6 +261,8 @@ export const loadRunbook = async (
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
     ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
+    ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
+    ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
     outline: scenario.outline,
     steps,
   }

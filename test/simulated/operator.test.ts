@@ -1,9 +1,11 @@
 // Recoveries where an operator creates the pods: its pause, a stuck reconciliation, its restart, and what kdr gives back.
+
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
+import { findMarkedChanges } from '../../src/engine/left-changes/check.ts'
+import { describeLeftChanges } from '../../src/engine/left-changes/describe.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
@@ -32,7 +34,10 @@ const recover = async (simulation: OperatedSimulation, given: Parameters<typeof 
 const diagnose = async (simulation: OperatedSimulation) => {
   const { deps } = composeRun(simulation)
   const survey = await deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
-  return { ...deps.diagnose(survey), left: listLeftChanges(survey) }
+  return {
+    ...deps.diagnose(survey),
+    left: describeLeftChanges(findMarkedChanges(survey), { survey, commands: deps.ports.platform.commands }),
+  }
 }
 
 const grant = (...allow: ('restart' | 'change' | 'stop' | 'delete')[]) =>

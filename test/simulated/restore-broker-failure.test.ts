@@ -1,10 +1,13 @@
 // Brokers that die during a restore. The restore has the cluster's lock, so it must end before they can be recovered.
+
 import { expect, it } from 'vitest'
 import { executeRun } from '../../src/engine/runner.ts'
 import { minutes } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { useCommandLine } from './command-line.ts'
 import { openSimulation } from './harness.ts'
+import { checkOutage, type OutageCase } from './restore-outages.ts'
 import { backUpSimulation, composeRestore, openSourceCluster } from './restore-setup.ts'
 
 it('gives up a restore within minutes if the brokers die right after the last record was written', async () => {
@@ -19,8 +22,18 @@ it('gives up a restore within minutes if the brokers die right after the last re
     return deps.observe(...args)
   }
   expect(await executeRun({ ...deps, observe })).toMatchObject({
-    outcome: 'unknown',
-    why: expect.stringContaining('not done within 5 min'),
+    why: expect.stringContaining('the restore cannot go on: kafka1 is stopped'),
+    hint: expect.stringMatching(/^kdr recover multi-broker/),
   })
-  expect(target.clock.monotonic()).toBeLessThan(minutes(10))
+  expect(target.clock.monotonic()).toBeLessThan(minutes(3))
 })
+
+const openCommandLine = useCommandLine()
+
+it.each<OutageCase>([
+  { restore: 'rebuild', mode: 'kraft', fault: 'kill-broker', at: 'producer', follow: 'run' },
+  { restore: 'rebuild', mode: 'zookeeper', fault: 'power-cut', at: 'producer', follow: 'recover' },
+  { restore: 'backup', mode: 'kraft', fault: 'stop-controllers', at: 'alterTopics', follow: 'diagnose' },
+])('finishes a restore ($restore) after $fault, by the advice of $follow', (given) =>
+  checkOutage(openCommandLine(), given),
+)

@@ -1,11 +1,13 @@
 // A restore under operators that undo what nothing declares: what kdr calls restored is still there minutes later.
+
 import { describe, expect, it } from 'vitest'
 import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
+import { findMarkedChanges } from '../../src/engine/left-changes/check.ts'
+import { describeLeftChanges } from '../../src/engine/left-changes/describe.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { listLeftChanges } from '../../src/judgement/diagnosis/left-changes.ts'
 import type { AclBinding } from '../../src/model/contents.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { topicScenario } from '../../src/scenarios/topic/index.ts'
@@ -81,8 +83,10 @@ const restore = async (...request: Parameters<typeof compose>) => {
   return { ...result, report: findRestoreReport(events) }
 }
 
-const listLeft = async (target: Simulation) =>
-  listLeftChanges(await composeRun(target).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT))
+const listLeft = async (target: Simulation) => {
+  const survey = await composeRun(target).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+  return describeLeftChanges(findMarkedChanges(survey), { survey, commands: target.ports.platform.commands })
+}
 
 describe('restored topics that the Strimzi Topic Operator manages', () => {
   it('are marked as unmanaged during the restore, and are managed again afterwards with their declared settings', async () => {
@@ -131,7 +135,9 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
       expect(gates.find(({ effect }) => effect === 'lose-data')?.text.join()).toContain(because)
       expect(await dumpAllPartitions(target)).toEqual(plain.before)
       expect(operators.listAnnotations()).toEqual({ orders: MARKED, people: [] })
-      expect(await listLeft(target)).toEqual([{ what: expect.stringContaining('left orders unmanaged'), command }])
+      expect(await listLeft(target)).toMatchObject([
+        { what: expect.stringContaining('left orders unmanaged'), command },
+      ])
     },
   )
 

@@ -12,7 +12,14 @@ import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } fro
 import type { PlainWord } from '../../model/evidence.ts'
 import { formatAcksLimit, formatLostRecords, isLossFound } from '../../model/loss.ts'
 import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
-import { type FollowUp, formatFollowUp, isIncomplete, listOwnStepRemarks, SIGNAL_EXITS } from '../../model/verdict.ts'
+import {
+  type FollowUp,
+  formatFollowUp,
+  isIncomplete,
+  listOwnStepRemarks,
+  listShownFollowUps,
+  SIGNAL_EXITS,
+} from '../../model/verdict.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   capitalizeSentence,
@@ -28,6 +35,7 @@ import {
 } from '../../report/journal-summary.ts'
 import { formatStepPosition } from '../../report/numbered-steps.ts'
 import { formatDuration, plural } from '../../units.ts'
+import { formatLeftChanges } from './left-changes.ts'
 import { type AdviceLayout, formatNext } from './next.ts'
 import { joinWithLimit, wrapText } from './text.ts'
 
@@ -349,6 +357,27 @@ export const formatRunNext = (
   return next === null ? [] : formatNext(next, layout, label)
 }
 
+/** Formats what the run has left changed, and how to give the run up. */
+const formatLeft = (
+  finished: RunEventOfType<'run.finished'>,
+  started: RunEventOfType<'run.started'> | null,
+  layout: AdviceLayout,
+): readonly string[] => {
+  const left = finished.verdict?.left
+  if (left === undefined) return []
+  const isOpen = isMeasuredRun(started) && started.mode !== 'drill' && !isRunFinal(finished)
+  const abandon = kdr('runs', 'abandon', finished.run)
+  const blocks = formatLeftChanges(
+    left,
+    layout.columns - 'Left: '.length,
+    isOpen ? spellCommands(abandon, layout.selection) : null,
+  )
+  return [
+    ...blocks.flatMap((lines) => lines.map((line, at) => `${at === 0 ? 'Left:' : ' '} ${line}`)),
+    ...wrapLines(isOpen ? [advise`To give up: ${abandon}`] : [], layout),
+  ]
+}
+
 /** Formats the verdict of a run for a person, and what is left to do. The lines must not be wrapped again. */
 export const formatRunVerdict = (
   event: RunEventOfType<'run.finished'>,
@@ -356,7 +385,8 @@ export const formatRunVerdict = (
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
 ): readonly string[] => [
   ...wrapLines(formatRunResult(event, started), layout),
-  ...formatFollowUps(event.verdict?.followUps ?? [], layout),
+  ...formatFollowUps(listShownFollowUps(event.verdict), layout),
+  ...formatLeft(event, started, layout),
 ]
 
 /** Formats the verdict and the next command, as lines that must not be wrapped again. */

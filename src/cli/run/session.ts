@@ -3,6 +3,7 @@
 // resumes all use it.
 //
 // In the code, a dry run is called a rehearsal.
+
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink, RunEvent } from '../../engine/events.ts'
@@ -55,6 +56,7 @@ import { openOwnSteps } from './own-steps.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
 import { buildTeamDeps, type ResumedRun } from './team-deps.ts'
+import { findWaitingRestore } from './waiting-restore.ts'
 
 /**
  * The timeout for the permission checks before a run, so that a silent API server does not keep the operator waiting.
@@ -333,6 +335,7 @@ export const buildRunDeps = async <Options>(
     baseline: createBaselineCapture(world),
     store: localState.store,
     incidentSources: await readIncidentSources(invocation.env, runs, target),
+    findWaitingRestore: (now) => findWaitingRestore(runs, now)?.run ?? null,
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world),
     ownStepExecutor: await loadOwnStepExecutor(invocation),

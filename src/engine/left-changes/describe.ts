@@ -20,16 +20,21 @@ import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { findRaisedBackoff } from './check.ts'
 
+type Commands = Pick<PlatformCommands, 'start' | 'startApplication' | 'kafka' | 'cli'>
+const NO_COMMANDS: Commands = { start: () => '', kafka: () => '' }
+
 export interface DescriptionSources {
   /** The survey of the check, or null if there is none. */
   readonly survey: Survey | null
-  readonly commands: PlatformCommands
+  /** Null if kdr could not open the cluster. Every command is then the diagnosis. */
+  readonly commands: Commands | null
   readonly findFolder?: (run: string) => string
   /** Whether a run was given up, so that no command may resume or abandon it. */
   readonly isAbandoned?: (run: string) => boolean
 }
 
 interface Context extends DescriptionSources {
+  readonly commands: Commands
   /** The names of the items, shortened. */
   readonly names: string
   /** `is` or `are`, to follow the names. */
@@ -46,6 +51,7 @@ interface Description {
 }
 
 const MAX_NAMES = 5
+const GIVE_UP = 'To give the restore up'
 
 const alterTopic = ({ commands }: Context, name: string, settings: Readonly<Record<string, string | null>>) =>
   formatAlterConfigCommand(commands, { type: 'topic', name }, settings)
@@ -106,7 +112,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
     }),
     'loading-topics': ({ items }, context) => ({
       what: `${context.names} ${context.are} not fully restored: retention and compaction are off, and backups skip such topics`,
-      undo: context.openRun ? 'To keep or delete them' : 'To set the usual settings, which may delete old records',
+      undo: context.openRun ? GIVE_UP : 'To set the usual settings, which may delete old records',
       commands: context.openRun
         ? [kdr('runs', 'abandon', context.openRun)]
         : items.flatMap(({ name, settings }) => (settings === null ? [] : [alterTopic(context, name, settings)])),
@@ -116,7 +122,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
       const names = describeOpenedNames({ topics: ofType('topic'), groups: ofType('group') }, MAX_NAMES)
       return {
         what: `DENY ACLs keep clients out of ${names}. Some producers drop refused records`,
-        undo: openRun ? 'To remove them without the restore' : 'The next rebuild removes them',
+        undo: openRun ? GIVE_UP : 'The next rebuild removes them',
         commands: [openRun ? kdr('runs', 'abandon', openRun) : kdr('recover', 'complete-loss')],
       }
     },
@@ -217,6 +223,7 @@ export const describeLeftChanges = (
       const { kind, items, run } = change
       const context = {
         ...sources,
+        commands: sources.commands ?? NO_COMMANDS,
         names: joinTruncated(
           items.map(({ name }) => name),
           MAX_NAMES,
@@ -226,7 +233,7 @@ export const describeLeftChanges = (
       }
       const { what, commands, undo = 'To undo it' } = placeInMove(DESCRIPTIONS[kind](change as never, context), change)
       const [command] = commands
-      return command === undefined
+      return command === undefined || sources.commands === null
         ? { ...change, what, undo: 'To look again', command: kdr('diagnose'), commands: [kdr('diagnose')] }
         : { ...change, what, undo, command, commands }
     })

@@ -102,6 +102,17 @@ export interface FailureWatch {
   readonly createDetector: (step: Step) => (now: Survey) => WatchedFailure | null
 }
 
+/** Finds the failed nodes that keep a restore from going on. See outage.ts. */
+export interface OutageWatch {
+  /** The watch begins after one of these tasks. Without them, it begins with the first change. */
+  readonly after?: readonly string[]
+  /** `topics` are those that the run works on, or null for all. */
+  readonly find: (
+    now: Survey,
+    work: { readonly step: Step; readonly topics: readonly string[] | null; readonly stallTimeout: Millis },
+  ) => WatchedFailure | null
+}
+
 export type RunbookPart = (Step | RunbookPhase | ForEachPart | ChoicePart) & {
   /** The numbered step that it belongs to. Omitted: the same as the part before it. See outline.ts. */
   readonly number?: number
@@ -176,6 +187,7 @@ export interface Runbook<Options> {
    * resume instead of asking the diagnosis.
    */
   readonly restoresData?: boolean
+  readonly outageWatch?: OutageWatch
   /** The temporary changes of the run that this one abandons. Every ending lists those that are still there. */
   readonly inheritedChanges?: (options: Options) => readonly TemporaryChange[]
   /** The numbered steps, which are the same for all options. */

@@ -60,11 +60,11 @@ const LONG_GRACE_MS = seconds(45)
  */
 const REJOIN_GRACE_MS = seconds(30)
 
-const staysDown = (node: ClusterNode): boolean =>
+export const staysDown = (node: ClusterNode): boolean =>
   getNodeState(node) === 'paused' || (getNodeState(node) === 'stopped' && !isAutoRestarting(node))
 
 /** Whether the platform may still start this node again, as Kubernetes does after a back-off. */
-const mayPlatformRetry = ({ restartPolicy, waiting }: ClusterNode): boolean =>
+export const mayPlatformRetry = ({ restartPolicy, waiting }: ClusterNode): boolean =>
   restartPolicy !== 'never' && (!waiting.known || waiting.value?.reason === 'CrashLoopBackOff')
 
 const toNodeFailure = (fatalReason: string, mayHeal = false): WatchedFailure => ({
@@ -92,7 +92,7 @@ const findLostBroker = (now: Survey, id: number): WatchedFailure | null => {
   return connectionFailure && toNodeFailure(connectionFailure.because)
 }
 
-const describeDownNode = (node: ClusterNode): string => `${node.name} is ${getNodeState(node)}`
+export const describeDownNode = (node: ClusterNode): string => `${node.name} is ${getNodeState(node)}`
 
 /** Returns a failure of the ZooKeeper ensemble or of the KRaft controllers, or null if there is none. */
 const findQuorumFailure = (

@@ -252,6 +252,7 @@ const countNewNodes = async (world: ReadWorld) => {
 export const waitForNewQuorum = (): Step =>
   waitFor<NewNodes>({
     id: 'await-election',
+    waitsFor: 'every-node',
     title: 'Wait until the new quorum has elected a leader',
     why: 'Kafka can create nothing without a quorum. A node that runs or answers does not prove that there is one.',
     aspects: ['members', 'coordination', 'refusal'],
@@ -265,6 +266,7 @@ export const waitForNewQuorum = (): Step =>
 export const waitForNewBrokers = (): Step =>
   waitFor<NewNodes>({
     id: 'await-built-brokers',
+    waitsFor: 'every-node',
     title: 'Wait until every broker is registered',
     why: 'kdr creates topics with replicas on all brokers. A broker that comes later would get none.',
     aspects: ['members', 'brokers', 'coordination', 'refusal'],

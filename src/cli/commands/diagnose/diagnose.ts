@@ -8,14 +8,15 @@ import { groupBrokersByVersion } from '../../../judgement/brokers/versions.ts'
 import { listNodeCauses } from '../../../judgement/diagnosis/causes.ts'
 import { judgeClients, needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
-import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
+import { spellCommands } from '../../../model/advice.ts'
 import type { ClientView } from '../../../model/client-view.ts'
 import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../../model/group-progress.ts'
 import { addSelection } from '../../../model/kdr-command.ts'
 import { valueForDisplay } from '../../../model/known.ts'
-import type { Diagnosis, Survey } from '../../../model/survey.ts'
+import { formatLeftChange } from '../../../model/left-changes.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { readClientView } from '../../../survey/client-view.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
@@ -63,6 +64,7 @@ const computeDiagnosisKey = ({
   clients,
   openRun,
   mirror,
+  left = [],
 }: DiagnosisView): string =>
   JSON.stringify([
     verdict,
@@ -73,6 +75,7 @@ const computeDiagnosisKey = ({
     openRun?.id,
     openRun?.state,
     mirror?.state,
+    left.map(({ kind }) => kind),
   ])
 
 const formatDiagnosisLogLine = (view: DiagnosisView): string => {
@@ -83,6 +86,7 @@ const formatDiagnosisLogLine = (view: DiagnosisView): string => {
     ...clients.findings.map(({ kind, text }) => kind !== verdictFinding && text),
     mirror && `mirror: ${mirror.text}`,
     run,
+    ...(view.left ?? []).map((change) => `left: ${formatLeftChange(change)}`),
     command !== null && `next: ${command}`,
   ])
   return `${formatInstant(survey.takenAt)} ${formatVerdict(diagnosis, survey)}: ${parts.join('; ')}`
@@ -119,7 +123,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     notSeen,
     notChecked: listNotChecked(survey),
     nodes: listIdentifiedNodes(survey),
-    left: listLeftChanges(survey),
+    left: view.left ?? [],
     unfinishedRestore: findUnfinishedRestore(survey),
     storedData: diagnosis.storedData ?? null,
     fullDisks: diagnosis.fullDisks ?? null,
@@ -166,6 +170,8 @@ const WATCH_INTERVAL_MS: Millis = seconds(5)
  * delay.
  */
 const LOCK_TIMEOUT_MS: Millis = seconds(1)
+/** Only a run that has left something which the survey does not show costs this time. */
+const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
 
 /**
  * Reads the state of the mirror between this cluster and its standby or primary. Returns a function that judges the
@@ -213,14 +219,16 @@ export const diagnoseOnce = async (
 ): Promise<DiagnosisView> => {
   const [surveying, readingHistory] = [surveyForDiagnosis(world, signal), runs.read()]
   const diagnosing = surveying.then((takenSurvey) => diagnoseWithStore(invocation, world, takenSurvey, signal))
-  const [survey, clientView, ofServers, history, { findOpenRun, adviseWithRun }, judgeMirror] = await Promise.all([
-    surveying,
-    observeClients(world, surveying, diagnosing, previous, signal),
-    diagnosing,
-    readingHistory,
-    import('./open-run.ts'),
-    startMirrorDiagnosis(world, invocation, signal),
-  ])
+  const [survey, clientView, ofServers, history, { findOpenRun, adviseWithRun }, { findLeftChanges }, judgeMirror] =
+    await Promise.all([
+      surveying,
+      observeClients(world, surveying, diagnosing, previous, signal),
+      diagnosing,
+      readingHistory,
+      import('./open-run.ts'),
+      import('../../run/left-changes.ts'),
+      startMirrorDiagnosis(world, invocation, signal),
+    ])
 
   const { clock } = world.ports
   const lock = await raceAbort(
@@ -241,11 +249,21 @@ export const diagnoseOnce = async (
 
   const run = findOpenRun(history.store, lock, survey, clock.now(), diagnosis.unfinishedRestore !== undefined)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
-  const mirror = (await judgeMirror?.(survey, diagnosis)) ?? null
+  const [mirror = null, left] = await Promise.all([
+    judgeMirror?.(survey, diagnosis),
+    findLeftChanges(invocation, world, {
+      store: history.store,
+      survey,
+      fresh: DIAGNOSIS_ASPECTS,
+      timeout: world.timeout ?? LEFT_CHANGES_TIMEOUT_MS,
+      signal,
+      workingRun: run?.state === 'running' ? run.id : undefined,
+    }),
+  ])
   const clients = judgeClients(survey, diagnosis, clientView, { commands: world.ports.platform.commands, hasPlatform })
   const runAdvice = run && adviseWithRun(diagnosis, run, clock.now())
   const view = buildDiagnosisView(naming, survey, diagnosis, runAdvice, mirror, clients)
-  return { ...view, clientView, runs: history.store, unreadRuns }
+  return { ...view, left: spellCommands(left, naming.selection), clientView, runs: history.store, unreadRuns }
 }
 
 /**

@@ -4,19 +4,27 @@
 // The diagnosis must never advise a command that the lock would refuse.
 
 import { compact } from '../../../collections.ts'
-import { describeCutOffSets, listCutOffSets, listUnseenSets } from '../../../engine/cut-off-sets.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../../../engine/incident.ts'
 import type { JournalLine } from '../../../engine/journal.ts'
+import { checkLeftChanges } from '../../../engine/left-changes/check.ts'
+import { readTemporaryChanges } from '../../../engine/left-changes/journal.ts'
 import { readAdvice } from '../../../engine/old-journals.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../../model/advice.ts'
+import { listLeftItems } from '../../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
-import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../../../model/run-id.ts'
-import type { Diagnosis, Survey } from '../../../model/survey.ts'
+import { type Diagnosis, needsServerRepair, type Survey } from '../../../model/survey.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
-import { isResumable, type RunSummary, readRunSummary } from '../../../report/history.ts'
-import { findActorOfJournalLine, getRunKind, hasObjectives, isLineType } from '../../../report/journal-summary.ts'
+import { isResumable, listRecentRuns, type RunSummary, readRunSummary } from '../../../report/history.ts'
+import {
+  findActorOfJournalLine,
+  getRunKind,
+  hasObjectives,
+  hasVerifiedRecovery,
+  isLineType,
+} from '../../../report/journal-summary.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Instant, parseInstant } from '../../../units.ts'
+import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../../run/waiting-restore.ts'
 
 /** The state of the cluster's lock: its holder, null if it is free, or `unreadable` if kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'
@@ -30,12 +38,11 @@ export interface OpenRun {
   readonly hasLock: boolean
   /** The summary of its journal, or null if only the lock names the run. */
   readonly summary: RunSummary | null
-  /** Says that the run may have left a StatefulSet deleted. Null if it has not. */
-  readonly deletion: string | null
+  /** Whether the run may have left a StatefulSet deleted. */
+  readonly hasDeletedSet: boolean
+  /** Set for a restore under which a node has failed: it has ended for that reason, or a recovery has run since. */
+  readonly hadOutage?: boolean
 }
-
-/** How many of the newest journals kdr searches for a run on this cluster. */
-const MAX_JOURNALS = 30
 
 const computeIdleTime = ({ lines }: RunSummary, now: Instant): number => now - parseInstant(lines.at(-1)?.at ?? '')
 
@@ -50,17 +57,18 @@ const isRestoring = (summary: RunSummary): boolean => {
   return scenario === undefined || scenario.rebuilds === true
 }
 
+const isAbandoning = ({ started }: RunSummary): boolean => started !== null && getRunKind(started) === 'abandon'
+
 /** Finds the latest recovery of this cluster. It skips a run that changed nothing and cannot be resumed. */
 const findLatestRecovery = (
   store: RunStore,
   target: TargetIdentity,
   matches: (summary: RunSummary) => boolean = () => true,
 ): RunSummary | null => {
-  const runs = store.list().filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
-  for (const run of runs.slice(0, MAX_JOURNALS)) {
-    const summary = readRunSummary(store, run)
+  for (const summary of listRecentRuns(store)) {
     const { started, finished } = summary
-    if (started === null || !isSameCluster(target, started.identity) || !hasObjectives(getRunKind(started))) continue
+    if (started === null || !isSameCluster(target, started.identity)) continue
+    if (!hasObjectives(getRunKind(started)) && !(isAbandoning(summary) && isResumable(summary))) continue
     if (!matches(summary)) continue
     if (isResumable(summary) || finished?.outcome === 'recovered' || summary.replayed?.changed === true) return summary
   }
@@ -81,10 +89,8 @@ const isStillOpen = (summary: RunSummary, now: Instant, showsRestore: boolean): 
   isResumable(summary) &&
   ((showsRestore && isRestoring(summary)) || computeIdleTime(summary, now) <= MAX_INCIDENT_IDLE_MS)
 
-const describeDeletion = (survey: Survey, summary: RunSummary | null): string | null => {
-  const sets = listUnseenSets(survey, listCutOffSets(summary?.lines ?? []))
-  return summary === null || sets.length === 0 ? null : describeCutOffSets(sets, summary.path)
-}
+const hasDeletedSet = (survey: Survey, summary: RunSummary | null): boolean =>
+  listLeftItems(checkLeftChanges(readTemporaryChanges(summary?.lines ?? []), survey), 'deleted-sets').length > 0
 
 /**
  * Returns the run that has the lock, or else the latest recovery or restore of this cluster if it can be resumed.
@@ -108,26 +114,38 @@ export const findOpenRun = (
       by: `${user}@${host}`,
       hasLock: true,
       summary,
-      deletion: describeDeletion(survey, summary),
+      hasDeletedSet: hasDeletedSet(survey, summary),
     }
   }
 
   const { target } = survey
-  const latest = (showsRestore ? findResumableRestore(store, target) : null) ?? findLatestRecovery(store, target)
+  const newest = findLatestRecovery(store, target)
+  // A recovery of servers does not finish the restore under which they have failed.
+  const waiting = newest === null || isResumable(newest) ? null : findWaitingRestore(store, survey)
+  const latest = (showsRestore ? findResumableRestore(store, target) : null) ?? waiting ?? newest
   const hasChanged = ({ replayed, finished }: RunSummary) =>
     replayed?.changed === true || finished?.outcome === 'recovered'
   const lastChange = latest === null || hasChanged(latest) ? latest : findLatestRecovery(store, target, hasChanged)
-  const deletion = describeDeletion(survey, lastChange)
-  const summary = deletion === null ? latest : lastChange
+  const isDeleted = hasDeletedSet(survey, lastChange)
+  const summary = isDeleted ? lastChange : latest
   const last = summary?.lines.at(-1)
-  if (summary === null || last === undefined || (deletion === null && !isStillOpen(summary, now, showsRestore)))
-    return null
+  if (summary === null || last === undefined || (!isDeleted && !isStillOpen(summary, now, showsRestore))) return null
 
   // A journal without an end shows a crash only if the lock is known to be free. Also, an incomplete copy of a
   // colleague's journal may just lack the end.
   const stateWithoutEnd = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? stateWithoutEnd : 'stopped'
-  return { id: summary.run, state, by: findActorOfJournalLine(summary.lines, last), hasLock: false, summary, deletion }
+  const isRepairedSince = newest?.run !== summary.run && hasVerifiedRecovery(newest?.finished ?? null)
+  const hadOutage = needsRunningServers(summary) && (isRepairedSince || advisesServerRepair(summary))
+  return {
+    id: summary.run,
+    state,
+    hadOutage,
+    by: findActorOfJournalLine(summary.lines, last),
+    hasLock: false,
+    summary,
+    hasDeletedSet: isDeleted,
+  }
 }
 
 // The functions below decide whether to advise a resume.
@@ -156,7 +174,8 @@ const findBrokerOfRun = (lines: readonly JournalLine[]): unknown =>
 const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean => {
   const { verdict, brokers, next, unfinishedRestore } = diagnosis
   const scenario = findScenarioOfRun(summary)
-  if (verdict === 'healthy' || scenario?.rebuilds === true) return true
+  if ((needsRunningServers(summary) || isAbandoning(summary)) && needsServerRepair(diagnosis)) return false
+  if (verdict === 'healthy' || scenario?.rebuilds === true || isAbandoning(summary)) return true
   // A run without a scenario, such as `kdr backup restore`, helps only if the cluster shows an unfinished restore.
   if (scenario === undefined) return unfinishedRestore !== undefined
 
@@ -197,7 +216,7 @@ export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'>
   readonly text: Message
 }
 
-const describeRun = ({ id, state, by, summary, deletion }: OpenRun, now: Instant): string => {
+const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string => {
   const subject = `${summary?.started?.scenario ?? id} by ${by}`
   const formatAge = (at: string): string => formatDuration(Math.round((now - parseInstant(at)) / 1000) * 1000)
   const [first, last] = [summary?.lines[0], summary?.lines.at(-1)]
@@ -206,7 +225,6 @@ const describeRun = ({ id, state, by, summary, deletion }: OpenRun, now: Instant
     const since = first === undefined ? '' : `, begun ${formatAge(first.at)} ago`
     return `${subject} is under way${since}${lastEvent?.type === 'gate.asked' ? ', and waits for an answer' : ''}`
   }
-  if (deletion !== null) return `${subject} is unfinished. ${deletion}`
   if (state === 'unknown') return `${subject} has not ended; kdr cannot see from here whether it still works`
   const ago = last === undefined ? '' : ` ${formatAge(last.at)} ago`
   const why = summary?.finished?.why
@@ -234,9 +252,11 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
   const resume = ['runs', 'resume', id]
   const wouldRepair = resumable !== null && repairsDiagnosis(resumable, diagnosis)
   const shouldResume =
-    run.deletion !== null ||
+    run.hasDeletedSet ||
     (wouldRepair &&
-      (canEndDifferently(resumable) || (diagnosis.verdict === 'healthy' && awaitsVerification(resumable))))
+      (run.hadOutage === true ||
+        canEndDifferently(resumable) ||
+        (diagnosis.verdict === 'healthy' && awaitsVerification(resumable))))
 
   // The run may still be working, so advise no command before the operator has asked its owner.
   if (state === 'unknown') {

@@ -4,7 +4,6 @@
 
 import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
-import { listLeftChanges } from '../../../judgement/diagnosis/left-changes.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
 import { adviseOnUnreadStore, UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
@@ -22,6 +21,7 @@ import { hasFacts } from '../../../model/facts.ts'
 import { spellCommand, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
 import { formatDuration } from '../../../units.ts'
+import { formatLeftChanges } from '../../output/left-changes.ts'
 import { describeNextCommand, formatRepair, trimAroundCommand } from '../../output/next.ts'
 import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
 import { countScreenRows } from '../../output/watch.ts'
@@ -275,9 +275,8 @@ export const formatDiagnosis = (
   const width = columns - LABEL_COLUMNS
   const entries = listStoryEntries(view, width, verbose)
   const { verdict } = view.diagnosis
-  // These are changes that kdr has left in the cluster, each with the command that undoes it.
-  const leftChanges = spellCommands(listLeftChanges(view.survey), view.selection).flatMap(({ what, command }) =>
-    labelLines('Left:', [...wrapText(what, width), command]),
+  const leftChanges = formatLeftChanges(view.left ?? [], width, view.command).flatMap((lines) =>
+    labelLines('Left:', lines),
   )
 
   // These lines can have any length, so the story is not cut to make room for them.

@@ -5,6 +5,7 @@
 //
 // `spellCommands` turns each message into a string whose kdr commands have the operator's flags, such as --cluster.
 // `Spelt<T>` is the type `T` after that.
+
 import {
   addClientReport,
   type ClientFinding,
@@ -25,6 +26,7 @@ import {
 } from '../../../model/advice.ts'
 import type { ClientView } from '../../../model/client-view.ts'
 import { addSelection, type CommandSelection } from '../../../model/kdr-command.ts'
+import type { DescribedChange } from '../../../model/left-changes.ts'
 import { type Diagnosis, nameNextCommand, type Survey } from '../../../model/survey.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import type { Millis } from '../../../units.ts'
@@ -82,6 +84,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Spelt<Diagnosis>, 
   readonly openRun: OpenRun | null
   /** The open run, described for people. */
   readonly run: string | null
+  /** What unfinished and abandoned runs have left changed. */
+  readonly left?: readonly DescribedChange<string>[]
   /** The journals in which kdr has looked for the open run. */
   readonly runs?: RunStore
   /** The notes about backup stores from which kdr could not read the runs of colleagues in time. */

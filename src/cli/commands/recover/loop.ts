@@ -31,6 +31,7 @@ import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../o
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import { pickStartFlags, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
+import { needsRunningServers } from '../../run/waiting-restore.ts'
 import type { Terminal } from '../../terminal.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
@@ -81,6 +82,8 @@ export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
       id: openRun.id,
       scenario: openRun.summary?.started?.scenario ?? null,
       mayWork: openRun.state === 'running' || openRun.state === 'unknown',
+      ...(openRun.summary &&
+        needsRunningServers(openRun.summary) && { restore: { hadOutage: openRun.hadOutage === true } }),
     },
   }
 }
@@ -104,7 +107,11 @@ const describeState = ({ diagnosis, survey }: DiagnosedState): Message =>
   advise`Diagnosis: ${formatVerdict(diagnosis, survey)}: ${diagnosis.because}`
 
 /** Starts or resumes the recovery that the loop asks for. Returns its exit and its events. */
-const runRecovery = async (session: LoopSession, { scenario, broker, resume }: RecoveryRequest, state: ViewedState) => {
+const runRecovery = async (
+  session: LoopSession,
+  { scenario, broker, resume, takeOver }: RecoveryRequest,
+  state: ViewedState,
+) => {
   const { invocation, recover, documents } = session
   const { terminal } = invocation
   // The loop writes one JUnit report for all runs, so the single run must not write its own.
@@ -151,7 +158,13 @@ const runRecovery = async (session: LoopSession, { scenario, broker, resume }: R
 
   const runInvocation = {
     ...invocation,
-    options: { ...options, ...starts.options, ...(broker !== null && { broker }), ifNeeded: true as const },
+    options: {
+      ...options,
+      ...starts.options,
+      ...(broker !== null && { broker }),
+      ...omitUndefined({ takeOver }),
+      ifNeeded: true as const,
+    },
     // Collect the recovery's JSON instead of printing it. The new terminal inherits from the real one, so that its size
     // stays current.
     terminal:

@@ -5,9 +5,10 @@ import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { unique } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { formatKdrCommand, kdr, spellCommands } from '../../../model/advice.ts'
+import { formatLeftChange } from '../../../model/left-changes.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
-import { nameNextCommand, nameVerdict, STANDARD_ASPECTS } from '../../../model/survey.ts'
+import { nameNextCommand, nameVerdict, needsServerRepair, STANDARD_ASPECTS } from '../../../model/survey.ts'
 import type { TeamLock } from '../../../ports/run-store.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { chooseRunToHandOver, describeUnreadableRun, isResumable, type RunSummary } from '../../../report/history.ts'
@@ -19,7 +20,9 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { diagnoseWithStore } from '../../run/evidence.ts'
+import { findLeftChanges, listUncheckedChanges } from '../../run/left-changes.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
+import { needsRunningServers } from '../../run/waiting-restore.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
@@ -32,11 +35,13 @@ export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs hand
  * answer.
  */
 const SURVEY_TIMEOUT_MS = seconds(20)
+const ASPECTS = [...STANDARD_ASPECTS, 'quick-schemas', 'restore-signs', 'declarations'] as const
 
 interface HandoverClusterState {
   /** The current diagnosis. In both fields, a string is the reason why kdr could not read the value. */
   readonly now: HandoverDiagnosis | string
   readonly lock: HandoverLock | string | null
+  readonly left: Handover['left']
 }
 
 const toHandoverLock = ({
@@ -69,6 +74,7 @@ const readClusterState = async (
   const { started, shared } = summary
   const unavailable = (why: string): HandoverClusterState => ({
     now: why,
+    left: spellCommands(listUncheckedChanges(history.store, summary), invocation.terminal.selection),
     lock: shared?.lock ? toHandoverLock(shared.lock) : why,
   })
 
@@ -86,26 +92,31 @@ const readClusterState = async (
 
     return await withWorld(ofCluster, 'read', async (world) => {
       const survey = await world.observe(
-        [...STANDARD_ASPECTS, 'quick-schemas', 'restore-signs'],
+        ASPECTS,
         null,
         world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
       )
       if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
 
-      const { verdict, because, next, instead, doNot } = await diagnoseWithStore(
-        ofCluster,
-        world,
+      const diagnosis = await diagnoseWithStore(ofCluster, world, survey, invocation.interruption.signal)
+      const { verdict, because, next, instead, doNot } = diagnosis
+      const comesFirst = needsRunningServers(summary) && needsServerRepair(diagnosis)
+      const left = await findLeftChanges(ofCluster, world, {
+        store: history.store,
         survey,
-        invocation.interruption.signal,
-      )
+        fresh: ASPECTS,
+        timeout: world.surveyTimeout,
+        signal: invocation.interruption.signal,
+      })
       // JSON keeps the stable name of the failure, such as `zookeeper`. The screen uses the word that fits this
       // cluster.
       const name = invocation.terminal.format === 'json' ? verdict : nameVerdict(verdict, survey)
       const command = next.length === 0 ? instead : formatKdrCommand(nameNextCommand(next, survey), world)
 
       return {
-        now: spellCommands({ verdict: name, because, next: command, doNot }, invocation.terminal.selection),
+        now: spellCommands({ verdict: name, because, next: command, doNot, comesFirst }, invocation.terminal.selection),
+        left: spellCommands(left, invocation.terminal.selection),
         lock: await readLockState(history, world, survey.target),
       }
     })
@@ -137,7 +148,7 @@ const formatLockState = ({ lock, lockUnknown }: Handover, { isShared, isClusterR
   return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${state}`
 }
 
-/** The most rows for each section, chosen so that the handover fits a terminal of 24 rows. */
+/** The most rows for each section, chosen so that the handover fits a terminal of 24 rows, apart from `Left`. */
 const MAX_ROWS_BY_SECTION = {
   heading: 2,
   step: 1,
@@ -183,6 +194,7 @@ const formatHandover = (
     ...(handover.step === null ? [] : section('Step', [formatStepPosition(handover.step)], MAX_ROWS_BY_SECTION.step)),
     ...section('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
     ...section('Now', handover.now, MAX_ROWS_BY_SECTION.now),
+    ...section('Left', handover.left.map(formatLeftChange), 2 * handover.left.length),
     ...section('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
     ...section('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
     ...section(

@@ -1,0 +1,122 @@
+// Finds what the unfinished and the abandoned runs of a cluster have left changed, for the diagnosis and the handover.
+
+import { groupBy } from '../../collections.ts'
+import { readAbandonAttempt } from '../../engine/abandonment.ts'
+import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
+import { findMarkedChanges, markUnchecked } from '../../engine/left-changes/check.ts'
+import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
+import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
+import { observeLeftChanges } from '../../engine/left-changes/observe.ts'
+import { isRunFinal } from '../../engine/run-state.ts'
+import type { DescribedChange, TemporaryChange } from '../../model/left-changes.ts'
+import { isSameCluster } from '../../model/node.ts'
+import { isPairRunKind } from '../../model/pair/pair.ts'
+import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { RunStore } from '../../ports/run-store.ts'
+import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/history.ts'
+import { NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
+import type { SurveyTaker } from '../../survey/observe.ts'
+import { type Millis, parseInstant } from '../../units.ts'
+import type { Invocation } from '../invocation.ts'
+import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
+import type { World } from '../wiring/world-type.ts'
+import { readIncidentSources } from './incident.ts'
+
+/** Reads the temporary changes of these runs, which are ordered newest first. What a finished run leaves is meant. */
+const readChangesOfRuns = (runs: readonly RunSummary[]) => {
+  const byId = new Map(runs.map((summary) => [summary.run, summary]))
+  const holdsFor = (run: string | null, test: (summary: RunSummary) => boolean) => {
+    const summary = byId.get(run ?? '')
+    return summary !== undefined && test(summary)
+  }
+  const all = readTemporaryChanges(...runs.map(({ lines }) => lines).reverse())
+  return {
+    changes: all.filter(({ run }) => holdsFor(run, ({ finished }) => finished === null || !isRunFinal(finished))),
+    findFolder: (run: string) => byId.get(run)?.path ?? run,
+    isAbandoned: (run: string) => !holdsFor(run, acceptsResume),
+    hasEndedBefore: (run: string | null, time: number) =>
+      holdsFor(run, ({ lines }) => parseInstant(lines.at(-1)?.at ?? '') < time),
+  }
+}
+
+/** Lists what the journals say that a run has left, for a cluster that kdr cannot read. */
+export const listUncheckedChanges = (store: RunStore, summary: RunSummary): readonly DescribedChange[] => {
+  const subject = readAbandonAttempt(summary.lines)?.options.run ?? summary.run
+  const recent = [...listRecentRuns(store)].filter(({ started }) => started?.identity === summary.started?.identity)
+  const { changes, ...ofRuns } = readChangesOfRuns(
+    recent.some(({ run }) => run === summary.run) ? recent : [...recent, summary],
+  )
+  const unchecked = markUnchecked(
+    changes.filter(({ run }) => run === subject),
+    'kdr cannot read the cluster',
+  )
+  return describeLeftChanges(unchecked, { ...ofRuns, survey: null, commands: null })
+}
+
+/** Surveys both clusters of a pair, as the move itself does. */
+const createMoveObserver =
+  (invocation: Invocation, move: NonNullable<TemporaryChange['move']>): SurveyTaker =>
+  async (...request) => {
+    const { composePairRun } = await import('./pair.ts')
+    const pair = await openPair(invocation, await selectPair(invocation, move.pair), 'read')
+    const stores = { openBackups: null, openStranded: NO_SCENARIO_SOURCES.openStore }
+    return composePairRun(pair, move.kind, stores, () => {})
+      .world.observe(...request)
+      .finally(pair.close)
+  }
+
+interface LeftChangeRequest {
+  readonly store: RunStore
+  readonly survey: Survey
+  /** The aspects of `survey`. */
+  readonly fresh: readonly SurveyAspect[]
+  /** The time for what that survey lacks. */
+  readonly timeout: Millis
+  readonly signal: AbortSignal
+  /** A run that still works. Its changes are left out, because no one should undo them. */
+  readonly workingRun?: string | undefined
+}
+
+export const findLeftChanges = async (
+  invocation: Invocation,
+  world: World,
+  { store, workingRun, ...request }: LeftChangeRequest,
+): Promise<readonly DescribedChange[]> => {
+  const { survey } = request
+  const pair = await findPairOfCluster(invocation, world.name)
+  const runs = [...listRecentRuns(store)].filter(
+    ({ started, copyOf }) =>
+      started !== null &&
+      copyOf === null &&
+      (isSameCluster(survey.target, started.identity) ||
+        (isPairRunKind(started.scenario) && started.cluster === pair?.name)),
+  )
+  const { changes, hasEndedBefore, ...ofRuns } = readChangesOfRuns(runs)
+
+  // A node that is down after kdr has seen the cluster healthy has failed again.
+  const { healthyAt } = await readIncidentSources(invocation.env, store, survey.target)
+  const current = changes.filter(
+    ({ kind, run, move }) =>
+      run !== workingRun && (kind !== 'stopped-nodes' || move !== undefined || !hasEndedBefore(run, healthyAt ?? 0)),
+  )
+  const sources = { ...request, ...ofRuns, ports: world.ports, observe: world.observe }
+  const observed = await Promise.all(
+    Array.from(groupBy(current, ({ move }) => move?.kind).values(), (group) => {
+      const move = group[0]?.move
+      return observeLeftChanges(
+        group,
+        move ? { ...sources, survey: null, observe: createMoveObserver(invocation, move) } : sources,
+      )
+    }),
+  )
+
+  // In an outage little can be checked. Runs that ended long ago must not fill the screen then.
+  const longAgo = survey.takenAt - MAX_INCIDENT_IDLE_MS
+  const left = observed
+    .flat()
+    .filter(({ state, run }) => state === 'present' || run === runs[0]?.run || !hasEndedBefore(run, longAgo))
+  return [
+    ...left,
+    ...describeLeftChanges(findMarkedChanges(survey, left), { survey, commands: world.ports.platform.commands }),
+  ]
+}

@@ -2,7 +2,7 @@
 
 import { isPlainObject } from '../collections.ts'
 import { hasCode, KdrError } from '../errors.ts'
-import { isKnownFalse, isKnownTrue, isUnknownBecause, mayStillCome, toUnknownCode } from './known.ts'
+import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from './node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from './survey.ts'
 
@@ -64,7 +64,9 @@ export const hasMissedAnswer = (survey: Survey): boolean =>
   hasMissedPlatform(survey) ||
   hasMissedQuorum(survey) ||
   hasMissedBroker(survey) ||
-  ([...PLATFORM_FACTS, 'registry'] as const).some((fact) => wasAsked(survey[fact]) && isUnknownBecause(survey[fact], 'timeout'))
+  ([...PLATFORM_FACTS, 'registry'] as const).some(
+    (fact) => wasAsked(survey[fact]) && isUnknownBecause(survey[fact], 'timeout'),
+  )
 
 /** A server, or one kind of request. */
 export interface AnswerSource {

@@ -83,7 +83,11 @@ const listKafkaSources = (survey: Survey): readonly AnswerSource[] => {
   const { brokers, coordination } = survey
   const quorum = coordination.known ? coordination.value.quorum : coordination
   const live = listLiveBrokers(survey)
-  const canAnswerAll = !isAnyNodeDown(survey) && live.some(({ reachable }) => isKnownTrue(reachable))
+  // A platform that times out uses up the time that the survey has for Kafka.
+  const canAnswerAll =
+    !isUnknownBecause(survey.members, 'timeout') &&
+    !isAnyNodeDown(survey) &&
+    live.some(({ reachable }) => isKnownTrue(reachable))
   return [
     {
       name: 'quorum',

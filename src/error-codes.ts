@@ -13,7 +13,7 @@ type OwnErrorCode =
   | 'cluster-not-seen' | 'codec-unavailable' | 'codec-unknown' | 'compose-failed' | 'compose-missing'
   | 'config-ambiguous' | 'config-exists' | 'config-not-found' | 'config-unreadable' | 'config-unwritable' | 'conflict'
   | 'connect-failed' | 'connect-forbidden' | 'connect-odd-answer' | 'connect-refused' | 'connect-silent'
-  | 'connect-unreachable' | 'copy-too-large' | 'corrupt-batch' | 'data-unreachable' | 'deletes-claims'
+  | 'connect-unreachable' | 'copy-too-large' | 'corrupt-batch' | 'data-unreachable' | 'declined' | 'deletes-claims'
   | 'deployment-changed'
   | 'disk-unreachable' | 'docker-endpoint-invalid' | 'docker-missing' | 'docker-refused' | 'docker-unreachable'
   | 'download-failed' | 'duplicate-urls' | 'exec-failed' | 'failed' | 'fault-not-found' | 'file-exists'

@@ -2,18 +2,13 @@
 // undisturbed run, also if `kdr runs abandon` itself is killed. abandon-cases.ts lists the incidents.
 
 import { expect } from 'vitest'
-import {
-  type AbandonOptions,
-  findAbandonment,
-  listAbandonAttempts,
-  readJournalsOf,
-} from '../../src/engine/abandonment.ts'
+import { type AbandonOptions, findAbandonment, listAbandonAttempts } from '../../src/engine/abandonment.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { readJournal } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
+import { readAbandonedRun } from '../../src/scenarios/abandon/read-run.ts'
 import { buildAbandonRunbook } from '../../src/scenarios/abandon/runbook.ts'
 import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
@@ -93,13 +88,11 @@ export const composeAbandon = async (
   run: string,
   { sources = NO_SCENARIO_SOURCES, options }: Pick<AbandonIncident, 'sources' | 'options'> = {},
 ): Promise<RunDeps<AbandonOptions>> => {
-  const readAgain = () => readJournal(deps.store.find(run)).lines
-  const readRuns = (scenarios: readonly string[]) => readJournalsOf(deps.store, scenarios)
   const lock = await deps.lock.inspect(await deps.ports.platform.identity(deps.interrupt.signal))
   const earlierRuns = listAbandonAttempts(deps.store).flatMap((each) => (each.options.run === run ? [each.id] : []))
   return {
     ...deps,
-    scenario: buildAbandonRunbook({ id: run, lines: readAgain(), readAgain, readRuns }, sources),
+    scenario: buildAbandonRunbook(readAbandonedRun(deps.store, run), sources),
     options: { run, earlierRuns, topics: null, producersStopped: false, ...options },
     approver: createDrillApprover(true),
     takeOver: lock?.holder.run ?? null,

@@ -247,7 +247,7 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
           '; ',
         ),
         hint: advise`to undo bad writes or a purge: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')};
-            to finish a recovery: ${kdr('runs', 'resume')}`,
+            to find an unfinished recovery: ${kdr('runs', 'list')}`,
       }
 
 /**
@@ -343,7 +343,7 @@ const hasRecordsFromBefore = async (
 
 const explainUnfinishedRecovery = (topic: string): SearchResult => ({
   blocked: `a recovery of ${topic} has not finished: --to-time would mix up its parts`,
-  hint: advise`finish it first, with ${kdr('runs', 'resume')} or ${kdr('recover', 'topic', topic)}`,
+  hint: advise`finish it first, with ${kdr('recover', 'topic', topic)}`,
 })
 
 /** Chooses the sources for --to-time, or returns null if the topic has no incarnation. */

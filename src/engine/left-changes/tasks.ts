@@ -176,7 +176,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       begun: stopNodes,
     },
   ),
-  ...forTasks(['start-broker', 'start-stopped-broker', 'start-member', 'start-member-again', 'start-controllers'], {
+  ...forTasks(['start-broker', 'start-stopped-broker', 'abandon-start-node', 'start-member', 'start-member-again', 'start-controllers'], {
     done: startNodes,
   }),
   ...forTasks(['restart-registry', 'restart-for-import'], RESTART),
@@ -228,10 +228,10 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer'], {
     begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicas(ledger, elections),
   }),
-  'restore-order': {
+  ...forTasks(['restore-order', 'abandon-restore-replicas'], {
     done: (ledger, { orders }: { orders: readonly TopicPartition[] }) =>
       ledger.remove('changed-replicas', orders.map(toPartitionItem)),
-  },
+  }),
   'fetch-again': {
     begun: (ledger, { refetches }: { refetches: readonly Refetch[] }) =>
       ledger.add(
@@ -246,6 +246,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       ledger.add('cleaner-backoff', toItems(brokers.map(String))),
     done: (ledger) => ledger.remove('cleaner-backoff', 'all'),
   },
+  'abandon-restore-backoff': { done: (ledger) => ledger.remove('cleaner-backoff', 'all') },
 
   'enter-import': {
     begun: (ledger, { url }: { url: string }) => {

@@ -9,6 +9,7 @@ import { compact, unique } from '../../collections.ts'
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isTopicMirrored } from '../../model/pair/mirror.ts'
+import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import {
   awaitsFailback,
   getBookmarkAgeLimit,
@@ -33,7 +34,11 @@ const listSome = (names: readonly string[]): string => joinTruncated(names, 8)
 const HEARTBEATS_FIX = 'run a MirrorHeartbeatConnector that writes to the source, and let the mirror copy its topic'
 const MIRROR_LOG_FIX = "read the mirror's log and restart its failed tasks; their state can be RUNNING all the same"
 
-const checkLag = ({ pair, source, target, record, lag, topics }: PairFacts): ReadinessAnswer => {
+const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: PairFacts): ReadinessAnswer => {
+  if (abandonedMove !== undefined)
+    return failReadiness(`run ${record?.run} was abandoned while it moved the clients`, 'finish the move', [
+      formatMoveCommand(abandonedMove, pair.name),
+    ])
   if (record?.movingTo != null)
     return failReadiness(`run ${record.run} has not finished moving the clients`, 'resume it', [
       kdr('runs', 'resume', record.run),

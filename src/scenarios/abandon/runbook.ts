@@ -1,8 +1,16 @@
 // Lists the numbered steps of `kdr runs abandon`, which gives up an unfinished run. tasks.ts builds their tasks.
+
+import { readRestoreRun } from '../../backup/restore/restore-run.ts'
+import { unique } from '../../collections.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
+import { listLeftAspects } from '../../engine/left-changes/check.ts'
 import { arrangeTasks, defineNumberedSteps, toOutline } from '../../engine/outline.ts'
 import type { Runbook } from '../../engine/step.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
+import { listLeftItems } from '../../model/left-changes.ts'
+import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
+import type { SurveyAspect } from '../../model/survey.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
 import type { ScenarioSources } from '../scenario.ts'
 import { type AbandonTasks, wireAbandon } from './tasks.ts'
@@ -18,6 +26,20 @@ const ABANDON_STEPS = [
   step('close-run', 'Close the run', ABANDON, (t) => [t.closeRun]),
 ]
 
+const listUndoAspects = ({ lines, changes }: AbandonedRun): readonly SurveyAspect[] => {
+  if (readRestoreRun(lines) !== null) return ['contents', 'rights', 'clients', 'declarations', 'restore-signs']
+  // The guard before the start of a registry reads its topic.
+  return listLeftItems(changes, 'stopped-nodes').length > 0 ? ['registry', 'schemas'] : []
+}
+
+const adviseNext = ({ lines, changes }: AbandonedRun, { topics }: AbandonOptions): Message => {
+  const move = changes.find((each) => each.move)?.move
+  if (move !== undefined) return advise`choose a side. To finish the move: ${formatMoveCommand(move.kind, move.pair)}`
+  const restore = readRestoreRun(lines)
+  const startsAgain = restore?.kind === 'complete-loss' && !restore.isRestored && topics !== 'keep'
+  return startsAgain ? kdr('recover', 'complete-loss') : kdr('diagnose')
+}
+
 export const buildAbandonRunbook = (run: AbandonedRun, sources: ScenarioSources): Runbook<AbandonOptions> => ({
   id: ABANDON_RUNBOOK_ID,
   title: 'Abandon a run',
@@ -26,7 +48,15 @@ export const buildAbandonRunbook = (run: AbandonedRun, sources: ScenarioSources)
   objectives: { rto: 0, rpoRecords: 0 },
   abandons: run.id,
   joinsIncident: run.lines.some((line) => 'earlierRuns' in line),
-  aspects: ['contents', 'rights', 'clients', 'declarations'],
+  inheritedChanges: () => run.changes,
+  aspects: unique([...listLeftAspects(run.changes), ...listUndoAspects(run)]),
+  rebuildQuery: () => ({
+    applications: unique([
+      ...run.healthUrls.keys(),
+      ...listLeftItems(run.changes, 'stopped-applications').map(({ name }) => name),
+    ]),
+    deployment: [],
+  }),
   outline: toOutline(ABANDON_STEPS),
   steps: (options) => arrangeTasks(ABANDON_STEPS, wireAbandon(run, options, sources)),
 })

@@ -3,10 +3,15 @@ import type { JournalLine } from '../../engine/journal.ts'
 import { isRunFinal, replayJournal } from '../../engine/run-state.ts'
 import { inspect, perform, type Step } from '../../engine/step.ts'
 import { kdr } from '../../model/advice.ts'
-import { minutes, seconds } from '../../units.ts'
+import type { TemporaryChange } from '../../model/left-changes.ts'
+import { seconds } from '../../units.ts'
+import type { ApplicationHealthUrls } from '../rebuild/applications.ts'
 
 export interface AbandonedRun {
   readonly id: string
+  readonly folder: string
+  readonly changes: readonly TemporaryChange[]
+  readonly healthUrls: ApplicationHealthUrls
   /** Its journal, as the command has read it before it took the lock. */
   readonly lines: readonly JournalLine[]
   readonly readAgain: () => readonly JournalLine[]
@@ -14,7 +19,9 @@ export interface AbandonedRun {
   readonly readRuns: (scenarios: readonly string[]) => readonly (readonly JournalLine[])[]
 }
 
-const BUDGET = { expected: seconds(1), deadline: minutes(2) }
+export const CLOSE_RUN_ID = 'abandon-close-run'
+
+const BUDGET = { expected: seconds(1) }
 
 const countIntents = (lines: readonly JournalLine[]): number =>
   lines.filter(({ type }) => type === 'step.intent').length
@@ -37,10 +44,13 @@ export const checkRunUnfinished = ({ id, lines, readAgain }: AbandonedRun): Step
     summary: ({ run }) => `After the first change below, run ${run} can no longer be resumed`,
   })
 
+const MOVE_WARNING =
+  'the move stays half-done: kdr does not reverse it, and a cluster that refuses writes goes on refusing them'
+
 /** The intent of this task closes the run, unless an earlier change has: see engine/abandonment.ts. */
-export const closeRun = ({ id }: AbandonedRun): Step =>
+export const closeRun = ({ id, lines, changes }: AbandonedRun): Step =>
   perform<{ readonly run: string }, null>({
-    id: 'abandon-close-run',
+    id: CLOSE_RUN_ID,
     title: 'Close the run',
     why: 'While a run is open, kdr advises resuming it, and keeps its backup from being pruned.',
     effect: 'change',
@@ -50,8 +60,16 @@ export const closeRun = ({ id }: AbandonedRun): Step =>
     resolve: async () => ({ target: { run: id } }),
     preview: ({ run }) => ({
       sentence: `close run ${run}`,
-      changes: ['it can no longer be resumed. Its repairs and its journal stay'],
+      changes: [
+        'it can no longer be resumed. Its repairs and its journal stay',
+        ...(changes.some(({ move }) => move) ? [MOVE_WARNING] : []),
+      ],
     }),
     act: async () => null,
+    // The consumer groups that a loss has hit still need this work.
+    followUps: () =>
+      (lines.findLast((line) => line.type === 'run.finished')?.verdict?.followUps ?? []).filter(
+        ({ kind }) => kind === 'reset-offsets' || kind === 'check-groups',
+      ),
     summary: () => 'the run is closed',
   })

@@ -9,7 +9,7 @@ import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, known, listKnownValues, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
-import type { PairRecord, PairSettings } from '../../model/pair/pair.ts'
+import type { PairRecord, PairRunKind, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -91,6 +91,8 @@ export interface MirrorGlance {
   readonly source: string
   readonly target: string
   readonly record: PairRecord | null
+  /** The kind of the unfinished move in `record`, if its run was abandoned. */
+  readonly abandonedMove?: PairRunKind | undefined
   readonly at: Instant
   readonly lag: Known<Millis>
   readonly bookmarks: Known<BookmarkHistory>

@@ -9,8 +9,9 @@ import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
-import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
+import { advise, asNext, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { valueForDisplay } from '../../../model/known.ts'
+import { formatMoveCommand } from '../../../model/pair/move-command.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
 import { raceAbort } from '../../../ports/async.ts'
@@ -25,6 +26,7 @@ import {
 import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
+import { markAbandonedMove } from '../../run/abandoned-move.ts'
 import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
@@ -44,7 +46,9 @@ export const glanceAtPairOf = (
   signal: AbortSignal,
 ): Promise<MirrorGlance | string | null> =>
   raceAbort(
-    withPairOfCluster(invocation, cluster, (pair) => glanceAtPair(pair, SIDE_TIMEOUT_MS, signal)),
+    withPairOfCluster(invocation, cluster, async (pair) =>
+      markAbandonedMove(invocation, await glanceAtPair(pair, SIDE_TIMEOUT_MS, signal)),
+    ),
     clock.deadline(PAIR_TIMEOUT_MS, signal),
   ).catch(unlessAborted(signal, errorMessage))
 
@@ -112,13 +116,17 @@ const listChoices = (glance: MirrorGlance, { next }: Diagnosis, backedUpAt: Inst
 
 const adviseOnMirror = (
   state: MirrorDiagnosis['state'],
-  { pair, source, target, record }: MirrorGlance,
+  { pair, source, target, record, abandonedMove }: MirrorGlance,
   cluster: string,
 ): Message | null =>
   ({
     copying: null,
     unknown: null,
-    moving: advise`finish the move: ${kdrNext('runs', 'resume', record?.run ?? 'RUN')}`,
+    moving: advise`finish the move: ${
+      abandonedMove
+        ? asNext(formatMoveCommand(abandonedMove, pair.name))
+        : kdrNext('runs', 'resume', record?.run ?? 'RUN')
+    }`,
     'failed-over': advise`keep clients away from ${target}; ${
       record?.policy === 'default'
         ? `fill it from ${source} as a new standby`

@@ -42,6 +42,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
+import { markAbandonedMove } from '../../run/abandoned-move.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import { readRestoreRecords } from '../../run/restore-records.ts'
 import { chooseBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
@@ -246,7 +247,9 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     readBackupFacts(invocation, survey.clusterId),
     readDrillFacts(invocation),
     readOrUnknown(signal, 'configuration', () =>
-      withPairOfCluster(invocation, world.name, (opened) => readPairFacts(opened, world.surveyTimeout, signal)),
+      withPairOfCluster(invocation, world.name, async (opened) =>
+        markAbandonedMove(invocation, await readPairFacts(opened, world.surveyTimeout, signal)),
+      ),
     ),
     // Skip the check of `rebuildLogin` for metrics, which often run on machines that lack its secrets.
     invocation.options.format === 'prometheus' ? null : checkRebuildLogin(invocation, world, survey),

@@ -2,6 +2,7 @@
 // file.
 
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
+import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
 import { readAdvice } from '../../../engine/old-journals.ts'
 import type { ExitName } from '../../../errors.ts'
@@ -43,6 +44,8 @@ export const spec = defineCommand({
 /** Returns what is left to do, with its command, or null if nothing is. */
 const formatNextAction = (summary: RunSummary): Message | null => {
   const { started, finished, run, shared } = summary
+  if (summary.abandoned !== undefined)
+    return advise`Run ${summary.abandoned.by} has abandoned this run: ${adviseAfterAbandonment(summary.abandoned)}`
   // If the run has ended by advising another recovery, because it found a different failure, that advice comes first.
   if (finished !== null && advisesCommand(readAdvice(finished), 'recover')) return finished.hint
   if (finished === null && shared?.lock?.alive === true)

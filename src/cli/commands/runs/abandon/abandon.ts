@@ -6,10 +6,13 @@ import {
   TOPIC_CHOICES,
 } from '../../../../engine/abandonment.ts'
 import { isRunFinal } from '../../../../engine/run-state.ts'
+import { loadRunState } from '../../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/advice.ts'
 import { isResumable, type RunSummary, readRunSummary } from '../../../../report/history.ts'
 import { getRunKind } from '../../../../report/journal-summary.ts'
+import { readAbandonedRun } from '../../../../scenarios/abandon/read-run.ts'
+import { needsTopicChoice, readAbandonedRestore } from '../../../../steps/abandon/restore.ts'
 import {
   APPROVAL_FLAGS,
   CLUSTER_FLAGS,
@@ -21,7 +24,9 @@ import {
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
 import { findUnfinishedRun } from '../find-run.ts'
+import { closeWithoutCluster } from './close-only.ts'
 import { executeAbandon } from './execute.ts'
+import { askTopicChoice } from './topic-choice.ts'
 
 const { '--step <id=answer>': _, ...ABANDON_APPROVAL_FLAGS } = APPROVAL_FLAGS
 
@@ -32,6 +37,10 @@ export const spec = defineCommand({
       choices: TOPIC_CHOICES,
     },
     '--producers-stopped': 'you confirm that no producer writes to these topics; needed to delete them without a fence',
+    '--close-only': {
+      help: 'for a cluster that is gone: close the run on this machine, and undo nothing',
+      conflicts: 'topics',
+    },
     ...DRY_RUN_FLAG,
     ...ABANDON_APPROVAL_FLAGS,
     ...STORE_FLAG,
@@ -68,11 +77,28 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   // An abandoning run stands for the run that it gives up.
   const past = readRunSummary(history.store, readAbandonAttempt(found.lines)?.options.run ?? found.run)
   requireAbandonable(past)
+  // Load the journal now, so that a corrupt one fails before any question.
+  loadRunState(history.store.find(past.run))
 
   const attempts = listAbandonAttempts(history.store).filter(({ options }) => options.run === past.run)
   const open = attempts.findLast(({ id }) => isResumable(readRunSummary(history.store, id)))
-  const { topics = open?.options.topics ?? null, producersStopped = false, dryRun } = invocation.options
-  const options: AbandonOptions = { run: past.run, earlierRuns: attempts.map(({ id }) => id), topics, producersStopped }
+  const { producersStopped = false, dryRun, closeOnly } = invocation.options
+  const earlierRuns = attempts.map(({ id }) => id)
+  const abandoned = readAbandonedRun(history.store, past.run)
+  if (closeOnly) {
+    const runs = [past, ...earlierRuns.map((id) => readRunSummary(history.store, id))]
+    return closeWithoutCluster(invocation, runs, abandoned, {
+      run: past.run,
+      earlierRuns,
+      topics: null,
+      producersStopped,
+    })
+  }
+
+  const restore = readAbandonedRestore(abandoned)
+  const chosen = restore && (invocation.options.topics ?? open?.options.topics ?? past.abandoned?.topics ?? null)
+  const topics = chosen ?? (restore && needsTopicChoice(restore) ? await askTopicChoice(invocation, past.run) : null)
+  const options: AbandonOptions = { run: past.run, earlierRuns, topics, producersStopped }
 
   // The same command continues an attempt that was cut off. Another choice of topics needs a new run. So does a
   // deletion, because its resume would confirm that the producers are stopped.

@@ -3,18 +3,19 @@
 
 import { readRestoreRun } from '../../../../backup/restore/restore-run.ts'
 import { teamLockedError } from '../../../../backup/runs/sharing.ts'
-import { omitUndefined } from '../../../../collections.ts'
+import { compact, omitUndefined } from '../../../../collections.ts'
 import type { AbandonOptions } from '../../../../engine/abandonment.ts'
-import { readJournalsOf } from '../../../../engine/abandonment.ts'
 import { explainChangedTarget } from '../../../../engine/changed-target.ts'
 import { rehearse } from '../../../../engine/rehearsal.ts'
 import type { RunState } from '../../../../engine/run-state.ts'
 import { executeRun, loadRunState } from '../../../../engine/runner.ts'
 import { type ExitName, KdrError } from '../../../../errors.ts'
-import { advise, kdr } from '../../../../model/advice.ts'
+import { advise, joinAdvice, kdr } from '../../../../model/advice.ts'
+import { listLeftItems } from '../../../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../../../model/node.ts'
 import { isPairRunKind } from '../../../../model/pair/pair.ts'
 import { type RunSummary, readRunSummary } from '../../../../report/history.ts'
+import { readAbandonedRun } from '../../../../scenarios/abandon/read-run.ts'
 import { buildAbandonRunbook } from '../../../../scenarios/abandon/runbook.ts'
 import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../../../../scenarios/scenario.ts'
 import type { ApprovalOptions } from '../../../flags.ts'
@@ -31,7 +32,7 @@ import { withWorld } from '../../../wiring/world.ts'
 import type { World } from '../../../wiring/world-type.ts'
 import { selectClusterOfRun } from '../find-run.ts'
 
-type AbandonInvocation = Invocation<ApprovalOptions & { readonly dryRun?: boolean }>
+export type AbandonInvocation = Invocation<ApprovalOptions & { readonly dryRun?: boolean }>
 
 /** Opens the cluster or the pair of a run. `storeOf` names the cluster in whose backup store the run is shared. */
 const withWorldOfRun = async <T>(
@@ -121,23 +122,37 @@ export const executeAbandon = (
   const invocation = { ...runInvocation, options: { ...omitUndefined({ store }), ...runInvocation.options } }
   const { dryRun = false } = invocation.options
 
+  let isReached = false
+  const offerToClose = (error: unknown): never => {
+    if (isReached || !(error instanceof KdrError) || invocation.interruption.signal.aborted) throw error
+    const offer = advise`If the cluster is gone for good: ${kdr('runs', 'abandon', past.run, '--close-only')}`
+    const hint = joinAdvice(compact([error.hint, offer]), '. ')
+    throw new KdrError(error.text, { code: error.code, exit: error.exit, hint, cause: error })
+  }
+
   return withWorldOfRun(invocation, state, async (world, storeOf) => {
     const target = await world.ports.platform.identity(invocation.interruption.signal)
     if (!isSameCluster(target, state.identity))
-      throw new KdrError(explainChangedTarget(state, target).why, { code: 'target-changed', exit: 'refused' })
+      throw new KdrError(explainChangedTarget(state, target).why, {
+        code: 'target-changed',
+        exit: 'refused',
+        hint: 'switch back to that cluster, or start it',
+      })
+    isReached = true
     const takeOver = invocation.options.takeOver ?? (await findLockToTake(history, world, target, options))
     const locking = { ...invocation, options: { ...invocation.options, ...omitUndefined({ takeOver }) } }
 
     const json = (run: object) => ({ ...run, abandons: past.run })
     const session = await openRunSession(invocation, world, dryRun, { sink: () => {}, lines: () => [], json })
     const execute = async (sources: ScenarioSources) => {
-      const readAgain = () => readRunSummary(history.store, past.run).lines
-      const readRuns = (scenarios: readonly string[]) => readJournalsOf(history.store, scenarios)
-      const scenario = buildAbandonRunbook({ id: past.run, lines: past.lines, readAgain, readRuns }, sources)
+      const abandoned = readAbandonedRun(history.store, past.run, world.settings.rebuild?.applications)
+      const scenario = buildAbandonRunbook(abandoned, sources)
       if (dryRun) return rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
 
       session.recall(attempt?.lines ?? [])
-      const request = { scenario, options, need: 'look', resumed: { past: attempt ?? past, history }, storeOf } as const
+      // Without the permission to create a StatefulSet, kdr must not begin to recreate one.
+      const need = listLeftItems(abandoned.changes, 'parallel-sets').length > 0 ? 'recreate' : 'look'
+      const request = { scenario, options, need, resumed: { past: attempt ?? past, history }, storeOf } as const
       // A saved survey would show the half-recovered cluster, and `kdr assess` would count a loss against it.
       const { baseline: _, ...deps } = await buildRunDeps(locking, world, session, request)
       return executeRun({ ...deps, notifier: null }, attempt?.run, (journalled) => ({
@@ -150,5 +165,5 @@ export const executeAbandon = (
     } finally {
       session.close()
     }
-  })
+  }).catch(offerToClose)
 }

@@ -1,0 +1,48 @@
+// Starts the applications that an abandoned rebuild has stopped, if its restore is complete. Otherwise they stay
+// stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
+import { matchRunTopic, readRestoreRun } from '../../backup/restore/restore-run.ts'
+import type { Step } from '../../engine/step.ts'
+import { findUnfinishedRestore } from '../../judgement/diagnosis/unfinished-restore.ts'
+import { joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
+import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
+import { mayStillCome } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import { type FoundApplications, startApplications } from '../rebuild/applications.ts'
+import type { AbandonedRun } from './close-run.ts'
+import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
+
+/** A rebuild reaches this task once the records, the offsets of the groups and the schemas are back. */
+const FIRST_START_ID = 'start-registry'
+
+const findObstacle = ({ lines }: AbandonedRun, now: Survey): Obstacle => {
+  if (!lines.some((line) => 'step' in line && line.step === FIRST_START_ID))
+    return { blocked: 'the restore is unfinished. The next rebuild starts them with their old number of instances' }
+  if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
+  if (findUnfinishedRestore(now) !== null) return { blocked: 'the cluster shows an unfinished restore' }
+  const fenced = now.restoreSigns?.fenced
+  if (fenced?.known === false && mayStillCome(fenced)) return { unknown: `kdr could not read the ACLs: ${fenced.why}` }
+
+  const lost = [...(readRestoreRun(lines)?.topics.values() ?? [])].filter((topic) => {
+    const live = now.partitions.value.topic(topic.name)
+    return matchRunTopic(topic, live && { id: live.id, hasLoadMarker: false }) === 'other'
+  })
+  if (lost.length > 0) return { blocked: `the cluster no longer has the restored ${joinTruncatedNames(lost)}` }
+  const offline = listAllPartitions(now).filter(({ leader }) => leader < 0)
+  return offline.length === 0 ? null : { blocked: `no broker leads ${joinTruncatedBy(offline, formatPartition)}` }
+}
+
+export const startStoppedApplications = (context: UndoContext): readonly Step[] => {
+  const { run } = context
+  const decision = run.lines
+    .filter((line) => line.type === 'step.settled')
+    .findLast(({ step }) => step === 'find-applications')
+  const found = { applications: [], missing: [], ...(decision?.target as Partial<FoundApplications> | undefined) }
+  return (['schema-registry', 'connect', 'application'] as const).flatMap((role) =>
+    undoIfSafe(
+      context,
+      { kind: 'stopped-applications', action: 'start the applications', findObstacle: (now) => findObstacle(run, now) },
+      startApplications(role, { value: () => found }, run.healthUrls),
+    ),
+  )
+}

@@ -176,9 +176,19 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       begun: stopNodes,
     },
   ),
-  ...forTasks(['start-broker', 'start-stopped-broker', 'abandon-start-node', 'start-member', 'start-member-again', 'start-controllers'], {
-    done: startNodes,
-  }),
+  ...forTasks(
+    [
+      'start-broker',
+      'start-stopped-broker',
+      'abandon-start-node',
+      'start-member',
+      'start-member-again',
+      'start-controllers',
+    ],
+    {
+      done: startNodes,
+    },
+  ),
   ...forTasks(['restart-registry', 'restart-for-import'], RESTART),
   // This id restarts a node in the recovery of the registry, and starts applications in a rebuild.
   'start-registry': {

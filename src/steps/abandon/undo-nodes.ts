@@ -2,10 +2,12 @@
 //
 // kdr starts a node here only if the run was restarting it, and it joins a working cluster with its own data. Every
 // other start decides which data survives, and so belongs to a recovery.
-import { type Decision, forEach, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+
+import { pick } from '../../collections.ts'
+import { forEach, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { hasQuorum, isBrokerUp } from '../../judgement/brokers/status.ts'
-import { joinTruncatedBy } from '../../judgement/findings.ts'
+import { joinTruncatedBy, listNames } from '../../judgement/findings.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { registryDependencyGuard } from '../../judgement/guards/registry.ts'
 import { checkForeignFolders, recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
@@ -26,7 +28,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
 import { createCutOffSets } from '../brokers/cut-off-sets.ts'
-import { type PodOrderCheck, restoreOrderedPodStart } from '../brokers/pod-order.ts'
+import { type RecreateSetsTarget, restoreOrderedPodStart } from '../brokers/pod-order.ts'
 import { checkBrokerRejoined, REJOIN_TIMEOUT_MS } from '../brokers/start.ts'
 import { checkRegistrationGone } from '../brokers/stop.ts'
 import {
@@ -42,7 +44,7 @@ import {
 import { unpauseOperator } from '../operator.ts'
 import { createReplicaDisks, type ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
-import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
+import { type UndoContext, undoIfSafe } from './undo.ts'
 
 type RestartedRole = 'broker' | 'quorum' | 'registry'
 
@@ -65,7 +67,11 @@ const findRestartedRole = ({ run }: UndoContext, name: string): RestartedRole | 
   return last && RESTARTING_TASKS[last.step]
 }
 
-const findBrokerObstacle = async (world: ReadWorld, broker: number, disks: ReplicaDisks): Promise<StepResolution<never> | null> => {
+const findBrokerObstacle = async (
+  world: ReadWorld,
+  broker: number,
+  disks: ReplicaDisks,
+): Promise<StepResolution<never> | null> => {
   // A broker that starts while its old registration exists exits again.
   const isExpired = (now: Survey) => checkRegistrationGone(now, broker).state === 'done'
   const now = await surveyUntil(world, isExpired, { timeout: minutes(1) })
@@ -165,21 +171,22 @@ const createDeletedSets = (context: UndoContext): readonly RunbookPart[] => {
 }
 
 const restorePodOrder = (context: UndoContext, disks: ReplicaDisks): readonly Step[] => {
-  let blocked: PodOrderCheck['blocked'] = []
-  const findObstacle = (now: Survey): Obstacle => {
-    if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-    blocked = listLeftItems(context.changes, 'parallel-sets').map(({ name: set }) => ({
-      set,
-      because: [],
-      members: now.members.value
-        .filter((node) => getNodeStatefulSet(node)?.name === set)
-        .flatMap(({ name }) => listBrokersOnNodes(now, [name]).map((broker) => ({ member: name, broker }))),
-    }))
-    return blocked.some(({ members }) => members.length === 0) ? { unknown: 'kdr cannot see its brokers' } : null
+  const names = listLeftItems(context.changes, 'parallel-sets').map(({ name }) => name)
+  // The recovery finds the sets by their brokers, whose ids kdr does not see while a set has no pods.
+  const resolve = async (world: ReadWorld): Promise<StepResolution<RecreateSetsTarget>> => {
+    const now = await world.survey()
+    if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
+    const pods = now.members.value.flatMap((node) => {
+      const set = getNodeStatefulSet(node)
+      return set?.ordered === false && names.includes(set.name) ? [{ name: node.name, set }] : []
+    })
+    const sets = new Map(pods.map(({ set }) => [set.name, pick(set, ['name', 'version', 'replicas'])]))
+    return sets.size === 0
+      ? { unknown: 'kdr no longer sees the StatefulSet' }
+      : { target: { sets: [...sets.values()], members: listNames(pods) } }
   }
-  const order: Pick<Decision<PodOrderCheck>, 'value'> = { value: () => ({ blocked }) }
-  const rule = { kind: 'parallel-sets', action: 'restore podManagementPolicy OrderedReady', findObstacle } as const
-  return undoIfSafe(context, rule, restoreOrderedPodStart(order, disks))
+  const step = { ...restoreOrderedPodStart({ value: () => ({ blocked: [] }) }, disks), resolve }
+  return undoIfSafe(context, { kind: 'parallel-sets', action: 'restore podManagementPolicy OrderedReady' }, step)
 }
 
 export const undoNodeChanges = (context: UndoContext): readonly RunbookPart[] => {

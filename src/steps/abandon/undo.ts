@@ -7,6 +7,8 @@ import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
 import { inspect, isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { LeftKind, TemporaryChange } from '../../model/left-changes.ts'
 import { isAnyNodeDown } from '../../model/missed-answers.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -33,6 +35,11 @@ interface UndoRule {
   readonly action: string
   readonly findObstacle?: (now: Survey, world: ReadWorld) => Obstacle | Promise<Obstacle>
 }
+
+/** A cluster that is scaled to 0, or not deployed, counts too. */
+const isInOutage = (now: Survey): boolean =>
+  isAnyNodeDown(now) ||
+  (hasFacts(now, 'members') && !listNodesWithRole(now, 'broker').some(({ state }) => isKnownAs(state, 'running')))
 
 /** Returns no task if the run has made no such change. */
 export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, step: Step): readonly Step[] => {
@@ -63,7 +70,7 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
     const resolution = await findTarget(world, now)
     if ('target' in resolution || 'nothing' in resolution) return resolution
     // A missed answer is worth asking again. A cluster that is down must not keep the run open.
-    if ('unknown' in resolution && !resolution.isFinal && !isAnyNodeDown(now)) return { unknown: resolution.unknown }
+    if ('unknown' in resolution && !resolution.isFinal && !isInOutage(now)) return { unknown: resolution.unknown }
     const why = 'blocked' in resolution ? resolution.blocked : resolution.unknown
     reasons.set(action, why)
     return { nothing: advise`kdr does not ${action}: ${why}` }

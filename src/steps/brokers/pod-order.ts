@@ -45,7 +45,7 @@ interface BlockedStatefulSet {
   readonly because: readonly string[]
 }
 
-export interface PodOrderCheck {
+interface PodOrderCheck {
   readonly blocked: readonly BlockedStatefulSet[]
 }
 
@@ -194,7 +194,7 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>, forSpeed: boolean)
       blocked.length === 0 ? NO_POD_WAITS : blocked.flatMap(({ because }) => because).join('; '),
   })
 
-interface RecreateSetsTarget {
+export interface RecreateSetsTarget {
   readonly sets: readonly { readonly name: string; readonly version: string; readonly replicas: number }[]
   readonly members: readonly string[]
 }

@@ -113,7 +113,7 @@ const adviseRepairBeforeResume = async (context: RunContext, end: JudgedRun): Pr
   if (command === null) return byHand && advise`${byHand}. Then continue the restore: ${resume}`
   context.journal.tryRecord({
     type: 'note',
-    text: advise`repair the cluster first, then resume this run. ${kdr('recover')} does both`,
+    text: advise`repair the cluster first, then continue with ${resume}. ${kdr('recover')} does both`,
   })
   return command
 }

@@ -5,6 +5,7 @@
 // survey, and describe.ts adds the sentences and commands.
 
 import type { Message } from './advice.ts'
+import type { ClientQuota } from './contents.ts'
 import type { PairRunKind } from './pair/pair.ts'
 
 /** Changes of settings, by key. A value of null removes the setting. */
@@ -34,6 +35,8 @@ interface ItemDetails {
   'suspended-retention': { readonly settings: SettingChanges }
   /** Topics that kdr has taken from their Kubernetes operator. */
   'unmanaged-topics': unknown
+  /** Quotas that a restore sets only after its load, because they would throttle it. The name is the entity. */
+  'postponed-quotas': { readonly quota: ClientQuota }
   /** `before` has the throttle settings from before the run. */
   throttles: { readonly type: 'broker' | 'topic'; readonly before: Readonly<Record<string, string>> }
   /** A finished run leaves this setting too, because unclean elections lose records. */
@@ -69,6 +72,7 @@ export const LEFT_KINDS = [
   'paused-operator',
   'unmanaged-topics',
   'suspended-retention',
+  'postponed-quotas',
   'changed-replicas',
   'throttles',
   'parallel-sets',

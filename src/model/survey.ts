@@ -549,8 +549,8 @@ export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
 
 /** Whether brokers or their quorum need a repair, which no restore makes. Missing data is no such failure. */
 export const needsServerRepair = (diagnosis: Diagnosis): boolean => {
-  const { verdict, storedData, mainLayer, next } = diagnosis
-  if (verdict === 'unknown' || (verdict === 'complete-loss' && storedData === 'missing')) return false
+  const { verdict, storedData, mainLayer, next, unfinishedRestore } = diagnosis
+  if (verdict === 'unknown' || storedData === 'missing' || unfinishedRestore !== undefined) return false
   return isKafkaFailing(diagnosis) || (next[0] === 'recover' && (mainLayer === 'quorum' || mainLayer === 'brokers'))
 }
 

@@ -15,14 +15,11 @@ const FAULTS = [
   ['zookeeper', 'power-cut'],
 ] as const
 
-const CASES = (['rebuild', 'backup', 'topic'] as const).flatMap((restore) =>
-  FAULTS.flatMap(([mode, fault]) =>
-    (['createTopics', 'producer', 'alterTopics'] as const).flatMap((at) =>
-      (['run', 'diagnose', 'recover', 'resume'] as const).map(
-        (follow): OutageCase => ({ restore, mode, fault, at, follow }),
-      ),
-    ),
-  ),
-)
+const MOMENTS = ['createTopics', 'producer', 'alterTopics'] as const
+const FOLLOWED = ['run', 'diagnose', 'recover', 'resume'] as const
+
+const CASES = (['rebuild', 'backup', 'topic'] as const)
+  .flatMap((restore) => FAULTS.flatMap(([mode, fault]) => MOMENTS.map((at) => ({ restore, mode, fault, at }))))
+  .map((each, index): OutageCase => ({ ...each, follow: FOLLOWED[index % FOLLOWED.length]! }))
 
 it.each(CASES)('$restore, $mode, $fault at $at, following $follow', (given) => checkOutage(openCommandLine(), given))

@@ -1,8 +1,12 @@
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import type { JournalLine } from '../../src/engine/journal.ts'
+import { readTemporaryChanges } from '../../src/engine/left-changes/journal.ts'
+import { observeLeftChanges } from '../../src/engine/left-changes/observe.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { hasLoadModeConfigs } from '../../src/model/contents.ts'
+import { listFenceMarkerNames } from '../../src/model/fence-acls.ts'
+import { type LeftKind, listLeftItems } from '../../src/model/left-changes.ts'
 import { seconds } from '../../src/units.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, makeGrantApprover } from '../simulated/harness.ts'
@@ -33,6 +37,22 @@ describe.each(COMPLETE_LOSS_CASES)(
     it.each(cuts)('reaches the same result when it is resumed after journal line $count ($name)', async ({ count }) => {
       const loss = await replayCompleteLoss(at('open', id), cluster, count)
       const { state, store } = loss.simulation
+      const { ports, observe } = composeRun(loss.simulation).deps
+      const left = await observeLeftChanges(readTemporaryChanges(lines.slice(0, count)), {
+        ports,
+        observe,
+        survey: null,
+        timeout: seconds(10),
+      })
+      const listLeft = (kind: LeftKind) =>
+        listLeftItems(left, kind)
+          .map(({ name }) => name)
+          .sort()
+      const { topics, groups } = listFenceMarkerNames([...(state.security.acls?.values() ?? [])])
+      expect(listLeft('fence')).toEqual([...topics, ...groups].sort())
+      expect(listLeft('loading-topics')).toEqual(
+        [...state.topics].flatMap(([name, { configs }]) => (hasLoadModeConfigs(configs) ? [name] : [])).sort(),
+      )
 
       const result = await loss.run({ backup, store: install(count), resume: run, takeOver: store.list()[0]! })
 

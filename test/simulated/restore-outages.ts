@@ -36,6 +36,9 @@ export const stageLoss = async (
     applications,
     topics: [OFFSETS, { name: 'orders', partitions: 3 }, { name: 'bills', partitions: 1 }],
   })
+  // kdr resumes no run of the platform `simulated`.
+  const identity = { ...(await cluster.ports.platform.identity(NO_ABORT)), platform: 'process' }
+  Object.assign(cluster.ports.platform, { identity: async () => identity })
   for (const at of PARTITIONS) await cluster.write.kafka.append(at, [{ key: null, value: Buffer.from('x') }], NO_ABORT)
   expect((await kdr('backup create')).code).toBe(0)
   if (restore === 'rebuild') await cluster.faults.inject('lose-everything', {}, NO_ABORT)

@@ -1,9 +1,11 @@
-// Finds a restore that waits for a resume, and cannot continue while a broker or the quorum is down.
+// Finds the latest restore of a cluster, for the advice of other commands. It may wait for a resume, which cannot work
+// while a broker or the quorum is down, or it may be abandoned.
 
 import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
 import { readAdvice } from '../../engine/old-journals.ts'
+import { advise, kdr, namesCommand } from '../../model/advice.ts'
 import { isSameCluster } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
+import type { Diagnosis, DiagnosisAdvice, Survey } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { isResumable, listRecentRuns, type RunSummary } from '../../report/history.ts'
 import { DEPLOYING_TASKS } from '../../scenarios/scenario.ts'
@@ -23,20 +25,41 @@ export const advisesServerRepair = ({ finished }: RunSummary): boolean => {
   return command === 'recover' && !RESTORES.includes(scenario)
 }
 
-/** Returns the latest restore that has changed the cluster, if it is recent or still has topics in load mode. */
-export const findWaitingRestore = (store: RunStore, { target, takenAt, partitions }: Survey): RunSummary | null => {
+const findLatestRestore = (store: RunStore, { target }: Survey): RunSummary | null => {
   for (const summary of listRecentRuns(store)) {
-    const { started, replayed, lines } = summary
+    const { started, replayed } = summary
     if (
-      started === null ||
-      !RESTORES.includes(started.scenario) ||
-      !replayed?.changed ||
-      !isSameCluster(target, started.identity)
+      started !== null &&
+      RESTORES.includes(started.scenario) &&
+      replayed?.changed &&
+      isSameCluster(target, started.identity)
     )
-      continue
-    const isRecent = takenAt - parseInstant(lines.at(-1)?.at ?? '') <= MAX_INCIDENT_IDLE_MS
-    const isLoading = partitions.known && partitions.value.topics.some((topic) => topic.isLoading)
-    return isResumable(summary) && needsRunningServers(summary) && (isRecent || isLoading) ? summary : null
+      return summary
   }
   return null
+}
+
+/** Returns the latest restore that has changed the cluster, if it is recent or still has topics in load mode. */
+export const findWaitingRestore = (store: RunStore, now: Survey): RunSummary | null => {
+  const summary = findLatestRestore(store, now)
+  if (summary === null || !isResumable(summary) || !needsRunningServers(summary)) return null
+  const isRecent = now.takenAt - parseInstant(summary.lines.at(-1)?.at ?? '') <= MAX_INCIDENT_IDLE_MS
+  const isLoading = now.partitions.known && now.partitions.value.topics.some((topic) => topic.isLoading)
+  return isRecent || isLoading ? summary : null
+}
+
+/** The diagnosis reads no journal, and so offers the resume of an unfinished restore. Corrects that after an abandon. */
+export const withAbandonedRestore = (diagnosis: Diagnosis, store: RunStore, now: Survey): Diagnosis => {
+  const offersResume = ({ instead }: DiagnosisAdvice) => instead !== null && namesCommand(instead, 'runs')
+  const summary = [diagnosis, ...diagnosis.incidents].some(offersResume) ? findLatestRestore(store, now) : null
+  if (summary?.abandoned === undefined) return diagnosis
+
+  const again =
+    summary.started?.scenario === 'complete-loss'
+      ? kdr('recover', 'complete-loss')
+      : kdr('backup', 'restore', 'BACKUP', 'TOPIC', '--existing', 'recreate')
+  const instead = advise`that restore was abandoned. Start again, with the backup and the flags that you choose: ${again}.
+    Or open the topics as they are: ${kdr('runs', 'abandon', summary.run, '--topics', 'keep')}`
+  const correct = <T extends DiagnosisAdvice>(advice: T): T => (offersResume(advice) ? { ...advice, instead } : advice)
+  return { ...correct(diagnosis), incidents: diagnosis.incidents.map(correct) }
 }

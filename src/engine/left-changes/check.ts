@@ -2,7 +2,7 @@
 // It also finds the changes that kdr has marked on the platform's objects, which need no journal. All of it is pure.
 
 import { groupBy, unique } from '../../collections.ts'
-import { hasLoadModeConfigs, listUnmanagedTopics, parseAclKey } from '../../model/contents.ts'
+import { hasLoadModeConfigs, listUnmanagedTopics, parseAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, known, mapKnown, unknown, valueForDisplay } from '../../model/known.ts'
 import {
   CLEANER_BACKOFF,
@@ -151,6 +151,16 @@ const CHECKS: { readonly [Kind in LeftKind]: KindCheck<Kind> } = {
       ({ declarations = NOT_READ }) =>
       ({ name }) =>
         ifKnown(declarations, (declared) => declared?.topics.get(name)?.isManaged === false),
+  },
+  'postponed-quotas': {
+    aspects: ['rights'],
+    createTest:
+      ({ rights }) =>
+      ({ quota }) =>
+        ifKnown(
+          rights.known ? rights.value.quotas : rights,
+          (keys) => !toQuotaKeys(quota).every((key) => keys.has(key)),
+        ),
   },
   throttles: {
     aspects: ['brokers', 'partitions', 'throttles'],

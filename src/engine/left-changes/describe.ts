@@ -111,7 +111,7 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
       ),
     }),
     'loading-topics': ({ items }, context) => ({
-      what: `${context.names} ${context.are} not fully restored: retention and compaction are off, and backups skip such topics`,
+      what: `${context.names} ${context.are} not fully restored, and left out of backups`,
       undo: context.openRun ? GIVE_UP : 'To set the usual settings, which may delete old records',
       commands: context.openRun
         ? [kdr('runs', 'abandon', context.openRun)]
@@ -147,6 +147,24 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
           : [],
       }
     },
+    'postponed-quotas': ({ items }, { names, commands }) => ({
+      what: `the quotas of ${names} are not set, because they would throttle the load`,
+      undo: 'To set them',
+      commands: items.map(({ quota: { entity, values } }) =>
+        commands.kafka('kafka-configs', [
+          '--alter',
+          ...entity.flatMap(({ type, name }) => [
+            '--entity-type',
+            type === 'client-id' ? 'clients' : `${type}s`,
+            ...(name === null ? ['--entity-default'] : ['--entity-name', name]),
+          ]),
+          '--add-config',
+          Object.entries(values)
+            .map(([key, value]) => `${key}=${value}`)
+            .join(','),
+        ]),
+      ),
+    }),
     throttles: ({ items }, { commands }) => ({
       what: `replication is throttled on ${joinTruncated(
         items.map(({ type, name }) => `${type} ${name}`),

@@ -2,7 +2,7 @@
 // so they also cover the runs of older releases. Every other task that changes something must be listed as a repair in
 // test/simulated/left-changes.test.ts.
 
-import { showsLoadMarker } from '../../model/contents.ts'
+import { type ClientQuota, showsLoadMarker } from '../../model/contents.ts'
 import type { LeftItem, LeftKind, TemporaryChange } from '../../model/left-changes.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -270,6 +270,17 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   ...forTasks([...inStages('lift-fence'), 'last-lift-fence', 'abandon-lift-fence'], {
     done: (ledger, fence: Fence) => ledger.remove('fence', listFenced(fence)),
   }),
+  'plan-quotas': {
+    done: (ledger, { quotas }: { quotas: readonly ClientQuota[] }) =>
+      ledger.add(
+        'postponed-quotas',
+        quotas.map((quota) => ({
+          name: quota.entity.map(({ type, name }) => `${type} ${name ?? '(default)'}`).join(' with '),
+          quota,
+        })),
+      ),
+  },
+  'restore-own-quotas': { done: (ledger) => ledger.remove('postponed-quotas', 'all') },
   'delete-topics': { begun: addTopics('deleted-topics') },
   'create-topics': { begun: enterLoadMode, done: removeTopics('deleted-topics') },
   'written-replace-topics': { begun: replaceTopics, done: removeTopics('deleted-topics') },

@@ -76,7 +76,7 @@ export interface StepWait<T> {
   readonly awaitsIsr?: true
   /**
    * What the step waits for: a started broker to rejoin, the replicas of the broker that the run recovers, the Schema
-   * Registry, the canary, or every node of a new cluster. A watch reads this to choose which failures end the wait.
+   * Registry, the canary, or every node. A watch reads this to choose which failures end the wait.
    */
   readonly waitsFor?: 'rejoin' | 'own-replicas' | 'registry' | 'canary' | 'every-node' | undefined
 }

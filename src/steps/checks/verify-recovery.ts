@@ -110,6 +110,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       'Every broker must be up, and every partition must have a leader and its full ISR. ' +
       'Records must pass through each recovered broker.',
     proves: 'recovery',
+    waitsFor: 'every-node',
     aspects: [
       'members',
       'brokers',

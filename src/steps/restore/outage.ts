@@ -35,15 +35,11 @@ export const findRestoreOutage: OutageWatch['find'] = (now, { step, topics, stal
   const down = now.members.value.filter(
     (node) => node.roles.some((role) => KAFKA_ROLES.includes(role)) && staysDown(node) && !isScaleDownLeftover(node),
   )
-  const needsEveryNode =
-    step.waitsFor === 'every-node' ||
-    step.waitsFor === 'canary' ||
-    step.proves === 'stability' ||
-    step.awaitsIsr === true
+  const needsEveryNode = step.waitsFor === 'every-node' || step.waitsFor === 'canary' || step.proves === 'stability'
   if (down.length === 0 || (!needsEveryNode && takesWrites(now, topics))) return null
 
   const mayReturn = down.every((node) => getNodeState(node) === 'paused' || mayPlatformRetry(node))
-  const grace = step.waitsFor === 'every-node' ? GRACE_MS.wait : GRACE_MS.load
+  const grace = step.waitsFor === 'every-node' && step.proves === undefined ? GRACE_MS.wait : GRACE_MS.load
   return {
     fatalReason: `the restore cannot go on: ${joinTruncated(down.map(describeDownNode))}`,
     grace: mayReturn ? stallTimeout : grace,

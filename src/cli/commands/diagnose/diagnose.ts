@@ -240,7 +240,11 @@ export const diagnoseOnce = async (
   const unreadRuns = history.views.flatMap(({ problem }) =>
     problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
-  const withUnreadRuns = { ...ofServers, notSeen: [...ofServers.notSeen, ...unreadRuns] }
+  const { withAbandonedRestore } = await import('../../run/waiting-restore.ts')
+  const withUnreadRuns = {
+    ...withAbandonedRestore(ofServers, history.store, survey),
+    notSeen: [...ofServers.notSeen, ...unreadRuns],
+  }
   const hasPlatform = world.settings.platform.kind !== 'none'
   // Without a platform, kdr cannot start or stop nodes, so the advice becomes a recovery by hand.
   const diagnosis = hasPlatform

@@ -22,7 +22,7 @@ import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
 import { diagnoseWithStore } from '../../run/evidence.ts'
 import { findLeftChanges, listUncheckedChanges } from '../../run/left-changes.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
-import { needsRunningServers } from '../../run/waiting-restore.ts'
+import { needsRunningServers, withAbandonedRestore } from '../../run/waiting-restore.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
@@ -100,7 +100,7 @@ const readClusterState = async (
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
 
       const diagnosis = await diagnoseWithStore(ofCluster, world, survey, invocation.interruption.signal)
-      const { verdict, because, next, instead, doNot } = diagnosis
+      const { verdict, because, next, instead, doNot } = withAbandonedRestore(diagnosis, history.store, survey)
       const comesFirst = needsRunningServers(summary) && needsServerRepair(diagnosis)
       const left = await findLeftChanges(ofCluster, world, {
         store: history.store,

@@ -185,7 +185,7 @@ export const executeRun = <Options>(
 const findEarlierRuns = (deps: RunDeps<never>, target: TargetIdentity, resumed?: string) => {
   const { scenario, ports, store, incidentSources = { runs: store, healthyAt: null } } = deps
   return scenario.joinsIncident
-    ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed, scenario.abandons)
+    ? findIncidentRuns(incidentSources, target, ports.clock.now(), resumed, scenario.abandons?.run)
     : undefined
 }
 

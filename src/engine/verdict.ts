@@ -6,7 +6,7 @@
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { formatKdrCommand, kdr, type Message, spellCommands } from '../model/advice.ts'
+import { formatKdrCommand, type Message, spellCommands } from '../model/advice.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
@@ -17,6 +17,7 @@ import type { RunContext } from './context.ts'
 import { type IncidentRun, involvesLostData, isIncidentOver } from './incident.ts'
 import type { RunResult } from './interaction.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
+import type { Runbook } from './step.ts'
 
 export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' | 'gates' | 'hint'> {
   readonly hint: Message | null
@@ -177,11 +178,17 @@ const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun =>
   }
 }
 
-/** Judges a run that has closed the run `abandoned`. Its loss is what the incident has found so far. */
-const judgeAbandoningRun = (context: RunContext, abandoned: string): JudgedRun => {
+/** Judges a run that has closed another one. Its loss is what the incident has found so far. */
+const judgeAbandoningRun = (
+  context: RunContext,
+  { run, adviseNext }: NonNullable<Runbook<never>['abandons']>,
+): JudgedRun => {
   const skipped = [...context.skipped].map(([key, reason]) => `skipped ${key} (${reason})`)
-  const why = [`run ${abandoned} is closed`, ...skipped].join('; ')
-  return { ...judgeHaltedRun(context, new RunHalt(why, 'unverified', 'ok', kdr('diagnose'))), outcome: 'abandoned' }
+  const why = [`run ${run} is closed`, ...skipped].join('; ')
+  return {
+    ...judgeHaltedRun(context, new RunHalt(why, 'unverified', 'ok', adviseNext(context.deps.options))),
+    outcome: 'abandoned',
+  }
 }
 
 /** Judges a run that has reached its end. It is verified only if no step was skipped and one proved the recovery. */

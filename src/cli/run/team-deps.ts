@@ -12,7 +12,7 @@ import type { RunSummary } from '../../report/history.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { openTeamOfCluster, type Team } from '../wiring/team.ts'
-import { loadLocalProcesses } from '../wiring/world.ts'
+import { loadLocalProcesses, openLocalState } from '../wiring/world.ts'
 import type { World } from '../wiring/world-type.ts'
 import type { ApprovalInvocation } from './approval.ts'
 import { isContinuedElsewhere, mergeRunHistory, openRunHistory, type RunHistory, readTeamView } from './team-history.ts'
@@ -46,7 +46,7 @@ export const findTeamOfRun = (
 
 /**
  * Wraps a lock so that a stale one does not block a new run. A lock is stale if a killed run has left it on this
- * machine, and a colleague has since continued that run elsewhere.
+ * machine, and a colleague has since continued that run elsewhere, or the run was abandoned.
  */
 const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>): RunLock => ({
   covers: lock.covers,
@@ -85,7 +85,9 @@ export const buildTeamDeps = async (
     const unused =
       world.kind === 'lab' && !resumed && findTeamOfRun(invocation, { ...world, kind: 'found' }, undefined, () => {})
     if (unused) warn(`a run on a lab is not shared in ${unused.where}; --store shares it`)
-    return {}
+    return {
+      lock: takeOverStaleLock(lock, async () => mergeRunHistory((await openLocalState(invocation.env)).store, [])),
+    }
   }
 
   const worker = team.startWorker()

@@ -1,6 +1,7 @@
 // Defines a runbook, which is the list of steps that the engine runs, and the parts that arrange its steps: phases
 // (named groups), loops (`forEach`) and choices between branches.
 
+import type { Message } from '../../model/advice.ts'
 import type { Fact } from '../../model/facts.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
 import type { LogEnds } from '../../model/loss.ts'
@@ -179,7 +180,7 @@ export interface Runbook<Options> {
    */
   readonly joinsIncident?: boolean
   /** The run that this one gives up. Such a runbook verifies nothing, and belongs to the incident of that run. */
-  readonly abandons?: string
+  readonly abandons?: { readonly run: string; readonly adviseNext: (options: Options) => Message }
   /** Called before each question that lets logs lose their last records. It returns null if no client is affected. */
   readonly warnOfLoss?: (world: ReadWorld, now: Survey | null, logEnds: LogEnds) => Promise<LossWarning | null>
   /**

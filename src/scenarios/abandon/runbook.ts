@@ -6,7 +6,9 @@ import type { AbandonOptions } from '../../engine/abandonment.ts'
 import { listLeftAspects } from '../../engine/left-changes/check.ts'
 import { arrangeTasks, defineNumberedSteps, toOutline } from '../../engine/outline.ts'
 import type { Runbook } from '../../engine/step.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
+import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { SurveyAspect } from '../../model/survey.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
@@ -30,13 +32,21 @@ const listUndoAspects = ({ lines, changes }: AbandonedRun): readonly SurveyAspec
   return listLeftItems(changes, 'stopped-nodes').length > 0 ? ['registry', 'schemas'] : []
 }
 
+const adviseNext = ({ lines, changes }: AbandonedRun, { topics }: AbandonOptions): Message => {
+  const move = changes.find((each) => each.move)?.move
+  if (move !== undefined) return advise`choose a side. To finish the move: ${formatMoveCommand(move.kind, move.pair)}`
+  const restore = readRestoreRun(lines)
+  const startsAgain = restore?.kind === 'complete-loss' && !restore.isRestored && topics !== 'keep'
+  return startsAgain ? kdr('recover', 'complete-loss') : kdr('diagnose')
+}
+
 export const buildAbandonRunbook = (run: AbandonedRun, sources: ScenarioSources): Runbook<AbandonOptions> => ({
   id: ABANDON_RUNBOOK_ID,
   title: 'Abandon a run',
   verdict: 'unknown',
   symptoms: [],
   objectives: { rto: 0, rpoRecords: 0 },
-  abandons: run.id,
+  abandons: { run: run.id, adviseNext: (options) => adviseNext(run, options) },
   joinsIncident: run.lines.some((line) => 'earlierRuns' in line),
   inheritedChanges: () => run.changes,
   aspects: unique([...listLeftAspects(run.changes), ...listUndoAspects(run)]),

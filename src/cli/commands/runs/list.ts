@@ -9,7 +9,13 @@ import {
   listRunSummaries,
   type RunSummary,
 } from '../../../report/history.ts'
-import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
+import {
+  describeRunResult,
+  getRunKind,
+  hasObjectives,
+  hasVerifiedRecovery,
+  listRunCaveats,
+} from '../../../report/journal-summary.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
@@ -23,7 +29,8 @@ export const spec = defineCommand({
 
 const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines, shared } = summary
-  if (summary.abandoned !== undefined) return 'abandoned'
+  if (summary.abandoned !== undefined)
+    return ['abandoned', ...(finished ? listRunCaveats(lines, finished) : [])].join(', ')
   if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'
   const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
   return isResumable(summary) ? `${text}, can be resumed` : text

@@ -44,7 +44,7 @@ type OwnErrorCode =
   | 'reassignment-refused' | 'record-not-read' | 'records-not-deleted' | 'records-unsaved' | 'registry-failed'
   | 'registry-other-id' | 'registry-settings' | 'registry-silent' | 'registry-unauthorized' | 'registry-unreachable'
   | 'rejoining' | 'replica-not-removed' | 'replica-set' | 'restore-differs' | 'restored-deleted' | 'run-abandoned'
-  | 'run-ambiguous'
+  | 'run-ambiguous' | 'run-superseded'
   | 'run-crashed' | 'run-exists' | 'run-finished' | 'run-not-found' | 'run-store-unwritable' | 'run-taken' | 'run-unled'
   | 'scenario-not-found' | 'schemas-topic-unfit' | 'scram-mechanism-unknown' | 'secret-missing' | 'service-failed'
   | 'service-silent' | 'service-unreachable' | 'settings-refused' | 'settings-unknown' | 'settings-unread'

@@ -207,6 +207,7 @@ export const createReadWorld = (
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
   incident: toRehearsalIncidentLog(deps.incident),
+  ...{ history: deps.history },
   folder: '.',
   stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,
@@ -389,7 +390,7 @@ export class RunContext {
     parts: readonly RunbookPart[],
     earlier: readonly IncidentRun[] = [],
   ) {
-    this.deps = deps
+    this.deps = { ...deps, history: { runs: deps.incidentSources?.runs ?? deps.store, own: folder.id } }
     this.journal = journal
     this.lock = lock
     this.answers = new AnswerLog(deps.ports.clock)
@@ -437,7 +438,7 @@ export class RunContext {
     }
 
     this.samples = createSampler(deps.ports.clock, past.startedAt, (entry) => journal.record(entry))
-    const readOnlyWorld = createReadWorld(deps, this.surveyMemory, {
+    const readOnlyWorld = createReadWorld(this.deps, this.surveyMemory, {
       saveEvidence,
       saveFile,
       listOpened: () => this.opened,

@@ -7,7 +7,7 @@ import type { AdviceRecord } from '../model/advice.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { FollowUp, RunVerdict, SignalName } from '../model/verdict.ts'
-import type { RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
+import type { JournalSource, RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
 import type { IncidentLog, ReadPorts, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
@@ -132,6 +132,8 @@ export interface RehearsalDeps<Options> {
    * and then stop that run, and the finding must not get lost.
    */
   readonly incident?: IncidentLog | undefined
+  /** The journals that steps may read. A real run supplies them itself. */
+  readonly history?: JournalSource | undefined
   readonly scenario: Runbook<Options>
   readonly options: Options
   /** The interfaces through which kdr reads Kafka, the platform and the clock. */

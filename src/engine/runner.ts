@@ -278,6 +278,7 @@ const resumeRun = async <Options>(
   try {
     const abandonment = findAbandonment(deps.store, run)
     if (abandonment !== null) throw runAbandonedError(run, abandonment)
+    deps.scenario.checkOtherRuns?.(deps.incidentSources?.runs ?? deps.store, target, run)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const earlier = findEarlierRuns(deps, target, run)
     journal.record({

@@ -129,3 +129,10 @@ export interface StateFiles<Value> {
   write(name: string, value: Value): void
   remove(name: string): void
 }
+
+/** The runs of this machine and of colleagues, whose journals a step may read. */
+export interface JournalSource {
+  readonly runs: RunStore
+  /** The current run, or null in a dry run. */
+  readonly own: string | null
+}

@@ -1,10 +1,12 @@
 // Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
 // journal is reported as unreadable, and kdr never guesses from it.
 
+import { adviseOnSupersededRun, findSupersedingRun } from '../backup/restore/past-restores.ts'
 import { type Abandonment, adviseAfterAbandonment, findAbandonment } from '../engine/abandonment.ts'
 import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
 import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
+import { isHarmlessEffect } from '../engine/step.ts'
 import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
@@ -38,6 +40,8 @@ export interface RunSummary {
   readonly shared?: SharedRunInfo
   /** Set if the run was given up. */
   readonly abandoned?: Abandonment
+  /** The id of the later restore that has taken the place of this unfinished one. */
+  readonly supersededBy?: string
 }
 
 const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
@@ -47,7 +51,7 @@ const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<
 const findRunEnd = (
   lines: readonly JournalLine[],
   started: JournalLineOf<'run.started'> | null,
-  abandoned: Abandonment | null,
+  insteadOfResume: Message | null,
 ): RunSummary['finished'] => {
   const last = lines.findLast(
     (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> =>
@@ -58,7 +62,7 @@ const findRunEnd = (
   const withHint = (hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
   // The commands of the left changes would resume or abandon the run. The diagnosis has the present list.
   const { left: _, ...verdict } = end.verdict
-  if (abandoned !== null) return { ...withHint(adviseAfterAbandonment(abandoned)), verdict }
+  if (insteadOfResume !== null) return { ...withHint(insteadOfResume), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
   return withHint(kdr('drill', started.scenario, '--simulated'))
@@ -82,10 +86,13 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const end = findRunEnd(lines, started, null)
   const mayBeOpen = started !== null && getRunKind(started) !== 'verification' && (end === null || !isRunFinal(end))
   const abandoned = mayBeOpen ? findAbandonment(store, run) : null
-  const finished = abandoned === null ? end : findRunEnd(lines, started, abandoned)
+  const hasChanged = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
+  const supersededBy = mayBeOpen && hasChanged && abandoned === null ? findSupersedingRun(store, started, run) : null
+  const instead = (abandoned && adviseAfterAbandonment(abandoned)) ?? (supersededBy && adviseOnSupersededRun(run))
+  const finished = instead === null ? end : findRunEnd(lines, started, instead)
   const copyOf = started === null || started.run === run ? null : started.run
   const isUnreadable = broken !== null || started === null || copyOf !== null
-  const progress = finished === null && abandoned === null ? 'unfinished' : 'finished'
+  const progress = finished === null && instead === null ? 'unfinished' : 'finished'
   const state = isUnreadable ? 'unreadable' : progress
   return {
     run,
@@ -99,6 +106,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     copyOf,
     replayed: state === 'unreadable' ? null : replayJournal(lines),
     ...(abandoned && { abandoned }),
+    ...(supersededBy && { supersededBy }),
     ...(folder.shared && { shared: folder.shared }),
   }
 }
@@ -157,8 +165,8 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
  * prune, is planned again instead; a verification must be new to show the current state; and a simulated cluster ends
  * with its drill.
  */
-export const acceptsResume = ({ state, started, replayed, finished, abandoned }: RunSummary): boolean =>
-  abandoned !== undefined ||
+export const acceptsResume = ({ state, started, replayed, finished, abandoned, supersededBy }: RunSummary): boolean =>
+  (abandoned ?? supersededBy) !== undefined ||
   (started !== null &&
     (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification'))
     ? false

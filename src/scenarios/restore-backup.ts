@@ -10,21 +10,24 @@
 
 import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
+import { refuseSupersededRun } from '../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
 import { arrangeTasks, defineNumberedSteps, toOutline } from '../engine/outline.ts'
 import type { Runbook } from '../engine/step.ts'
 import type { ReadWorld } from '../ports/world.ts'
+import type { RecoveryStoreOpener } from '../steps/data/context.ts'
 import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
 import { commitGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, type RestoreContext, restoresData, trackRestoreTopics } from '../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../steps/restore/declared-users.ts'
+import { noteTopicIds } from '../steps/restore/earlier-restores.ts'
 import { compareFeatureLevels } from '../steps/restore/features.ts'
 import { liftLeftoverFence } from '../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
-import { noteFinishedRestore, type StoreOpener } from '../steps/restore/note-restore.ts'
+import { noteFinishedRestore } from '../steps/restore/note-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
 import { findRestoreOutage } from '../steps/restore/outage.ts'
@@ -37,9 +40,11 @@ import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-confi
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
+import { saveUnknownRecords } from '../steps/restore/unknown-records.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
 import { LOOK, VERIFY } from './phases.ts'
+import { NO_SCENARIO_SOURCES } from './scenario.ts'
 
 export const RESTORE_RUNBOOK_ID = 'restore-backup'
 
@@ -67,12 +72,12 @@ export const RESTORE_STEPS = [
 /**
  * Builds the runbook of a restore. `source` opens the archives and has their encryption key. It is not among the
  * options, because those are written to the journal. `sharing` says how worker processes take part in the load.
- * `openStore` opens the store in which the finished restore is recorded.
+ * `openStore` opens the store in which the finished restore is recorded, and records of unknown origin are saved.
  */
 export const buildRestoreRunbook = (
   source: ArchiveSource,
   sharing?: ShardedLoadSetup,
-  openStore?: StoreOpener,
+  openStore?: RecoveryStoreOpener,
 ): Runbook<RestoreOptions> => {
   // The tasks are built more than once for a run, because kdr makes dry runs to look ahead. The cache lets them share
   // one reading of the archives.
@@ -88,6 +93,7 @@ export const buildRestoreRunbook = (
     objectives: { rto: RESTORE_RTO_MS, rpoRecords: 0 },
     aspects: ['contents', 'rights', 'clients', 'declarations'],
     topics: () => topics(),
+    checkOtherRuns: refuseSupersededRun,
     outageWatch: { find: findRestoreOutage },
     outline: toOutline(RESTORE_STEPS),
     steps: (options) => {
@@ -104,7 +110,7 @@ const wireRestore = (
   options: RestoreOptions,
   open: RestoreContext['open'],
   sharing?: ShardedLoadSetup,
-  openStore?: StoreOpener,
+  openStore?: RecoveryStoreOpener,
 ) => {
   const chosenBackup = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen: chosenBackup })
@@ -138,8 +144,17 @@ const wireRestore = (
     findClients: clients.step,
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
-    deleteReplacedTopics: [unmanageTopics(guarded), deleteReplacedTopics(guarded)],
-    createTopics: [createRestoredTopics(guarded), enterLoadMode(main), createTopicsWithoutRecords(guarded)],
+    deleteReplacedTopics: [
+      saveUnknownRecords(guarded, openStore ?? NO_SCENARIO_SOURCES.openStore),
+      unmanageTopics(guarded),
+      deleteReplacedTopics(guarded),
+    ],
+    createTopics: [
+      createRestoredTopics(guarded),
+      enterLoadMode(main),
+      createTopicsWithoutRecords(guarded),
+      noteTopicIds(restore),
+    ],
     restoreAclsAndQuotas: [restoreAcls(guarded), restoreQuotas(guarded), restoreClientSettings(guarded)],
 
     restoreFirstTopics: forEachFirstStage(stages, (stage) => [

@@ -248,6 +248,7 @@ export const loadRunbook = async (
 ): Promise<Runbook<RecoveryOptions>> => {
   const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery, subject, rebuilds } = scenario
   const steps = await scenario.steps(sources)
+  const restores = (rebuilds || subject === 'topic') && (await import('../backup/restore/past-restores.ts'))
   return {
     id,
     title,
@@ -261,8 +262,9 @@ export const loadRunbook = async (
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
     ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
-    ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
-    ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
+    ...(rebuilds && after: DEPLOYING_TASKS, find: findRestoreOutage ),
+    ...(subject === 'topic' && find: findRestoreOutage ),
+    ...(restores && checkOtherRuns: restores.refuseSupersededRun ),
     outline: scenario.outline,
     steps,
   }

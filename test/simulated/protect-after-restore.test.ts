@@ -12,6 +12,7 @@ import { minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
+import { toStoreSources } from './data-recovery-setup.ts'
 import { getDisasters } from './disasters.ts'
 import { recreateTopics, startProtect } from './protect-setup.ts'
 import {
@@ -72,7 +73,7 @@ const stage = async () => {
     const { deps } = composeRestore(simulation, store, { name: await findLatest(), ...flags })
     const result = await executeRun({
       ...deps,
-      scenario: buildRestoreRunbook({ open }, undefined, async () => ({ store })),
+      scenario: buildRestoreRunbook({ open }, undefined, toStoreSources(store).openStore),
     })
     expect(result.outcome, result.why).toBe('recovered')
   }

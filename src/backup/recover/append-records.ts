@@ -2,11 +2,11 @@
 // continues. An incarnation is a topic of the same name with another id, as when clients recreate a deleted topic and
 // write to it. Appended records get new offsets, so each group's position is worked out record by record.
 
-import { groupBy, pushToGroup } from '../../collections.ts'
+import { groupBy, pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
-import type { Instant } from '../../units.ts'
+import { type Instant, plural } from '../../units.ts'
 import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWithOffsets } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
@@ -60,6 +60,8 @@ export const listTopicGroups = async (stored: StoredTopic | null, topic: string,
 /** A later incarnation. `part.interrupted` says that a restore was loading it and did not finish. */
 export interface LaterTopic {
   readonly part: Pick<TopicPart, 'interrupted'>
+  /** Set if its records may come from a restore with other choices. kdr then appends none of them. */
+  readonly isWithheld?: boolean
   readonly stored: StoredTopic
   readonly groups: readonly GroupBackup[]
 }
@@ -110,9 +112,9 @@ const appendLaterTopic = async (
   context: CombineContext,
   combined: readonly CombinedPartition[],
   ends: bigint[],
-  { part, stored, groups }: LaterTopic,
+  { part, stored, groups, isWithheld = false }: LaterTopic,
   progress: ReadonlyMap<string, AppendedReads>,
-): Promise<{ readonly count: number; readonly loaded: number }> => {
+): Promise<{ readonly count: number; readonly loaded: number; readonly withheld: number }> => {
   const { request, rewrite, warnings, signal } = context
   const choose = await createPartitionChooser(context, combined, stored)
   const earlierSegments = combined.map(({ segments }) => [...segments])
@@ -122,8 +124,9 @@ const appendLaterTopic = async (
       stored.partitions.length === earlierSegments.length
         ? (earlierSegments[source.partition] ?? [])
         : earlierSegments.flat()
-    const alreadyLoaded = part.interrupted ? await findLoadedRecords(source, loadable, signal) : null
+    const alreadyLoaded = part.interrupted || isWithheld ? await findLoadedRecords(source, loadable, signal) : null
     loaded += alreadyLoaded?.count ?? 0
+    if (isWithheld) continue
     const isKept = ({ timestamp, offset }: DecodedRecord): boolean =>
       (request.toTime === null || timestamp <= request.toTime) && alreadyLoaded?.has(offset) !== true
     if (source.gaps.some(isGapBackupFault))
@@ -161,7 +164,13 @@ const appendLaterTopic = async (
     ))
       combined[partition]?.segments.push(segment)
   }
-  return { count, loaded }
+  const withheld = isWithheld ? sumBy(stored.partitions, ({ records }) => records) - loaded : 0
+  if (withheld > 0)
+    warnings.push(
+      `not appended to ${request.topic}: ${plural(withheld, 'record')} that a client or another restore wrote, ` +
+        `saved as ${stored.archive.manifest.name}`,
+    )
+  return { count, loaded, withheld }
 }
 
 /**

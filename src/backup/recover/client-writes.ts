@@ -2,7 +2,7 @@
 // topic as a separate backup, called a copy, before it recreates the topic. This file finds those copies, and combines
 // each with the restored backup in memory: the old records first, then the saved ones.
 import { crc32 } from 'node:zlib'
-import { groupBy, sumBy } from '../../collections.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import {
@@ -76,6 +76,8 @@ interface ClientWrites {
   /** The time to restore to. It limits only the records of the backup, not those of the copies. */
   readonly toTime: Instant | null
   readonly topics: readonly { readonly topic: string; readonly copies: readonly TopicCopy[] }[]
+  /** The ids of the incarnations whose records stay in their copies. */
+  readonly withheld?: readonly string[]
 }
 
 /** Returns the `count` partitions of a topic as the restored backup has them, up to `toTime`. */
@@ -122,7 +124,7 @@ const cacheCopyOpener = (opened: OpenedStore, topics: readonly string[], signal:
  */
 export const appendClientWrites = async (
   opened: OpenedStore,
-  { chain, toTime, topics }: ClientWrites,
+  { chain, toTime, topics, withheld = [] }: ClientWrites,
   signal: AbortSignal,
 ) => {
   const archive = chain.archives.at(-1) as RestoreArchive
@@ -139,14 +141,14 @@ export const appendClientWrites = async (
     const context = { ...shared, request: { topic, toTime: null, laterOffsets: [] } }
     const combined = await listOldPartitions(context, partitions, oldPartitions.get(topic) ?? [], toTime)
     const later: LaterTopic[] = []
-    for (const { backup } of copiesByTopic.get(topic) ?? []) {
+    for (const { backup, id } of copiesByTopic.get(topic) ?? []) {
       const copy = await openCopy(backup)
       const stored = { ...copy.stored, partitions: copy.partitions.get(topic) ?? [] }
       // Ignore the offsets that groups committed in the copy. A consumer that kept running through the loss commits its
       // old position or jumps to the end, so its offset does not show what it has read.
       const groups = (copy.groups.get(topic) ?? []).map((group) => ({ ...group, offsets: [] }))
       // An earlier attempt may have loaded records into the topic. `interrupted` keeps those from being appended again.
-      later.push({ part: { interrupted: true }, stored, groups })
+      later.push({ part: { interrupted: true }, stored, groups, isWithheld: withheld.includes(id ?? '') })
     }
     results.push({ combined, ...(await appendLaterTopics(context, combined, later, oldGroups.get(topic) ?? [])) })
   }
@@ -171,6 +173,12 @@ export const appendClientWrites = async (
     appended: sumBy(
       results.flatMap(({ counts }) => counts),
       ({ count }) => count,
+    ),
+    /** The copies that have records which kdr has not appended. */
+    withheldIn: unique(
+      results.flatMap(({ counts }) =>
+        counts.flatMap((each) => (each.withheld > 0 ? [each.stored.archive.manifest.name] : [])),
+      ),
     ),
     warnings: shared.warnings,
   }

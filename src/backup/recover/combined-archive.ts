@@ -32,6 +32,8 @@ import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnch
 import type { TopicPart, TopicSources } from './topic-sources.ts'
 
 export interface CombineRequest {
+  /** The ids of the later incarnations whose records stay in their copies. */
+  readonly withheld?: readonly string[]
   readonly topic: string
   readonly toTime: Instant | null
   readonly retainedOnly?: true | undefined
@@ -213,7 +215,8 @@ export const combineTopic = async (
   const later: LaterTopic[] = []
   for (const part of sources.appended) {
     const stored = await open(part)
-    if (stored !== null) later.push({ part, stored, groups: await listTopicGroups(stored, topic, signal) })
+    const isWithheld = request.withheld?.includes(part.id ?? '') === true
+    if (stored !== null) later.push({ part, stored, isWithheld, groups: await listTopicGroups(stored, topic, signal) })
   }
 
   const oldGroups = await listTopicGroups(original ?? continuation ?? base, topic, signal)
@@ -226,7 +229,8 @@ export const combineTopic = async (
     sumBy(saved?.partitions ?? [], ({ records }) => records) -
     sumBy(counts, ({ stored, count, loaded }) => (stored === saved ? count + loaded : 0))
   if (saved !== null && saved === original) removed = await countRemovedRecords(context, saved, combined, base)
-  if (removed > 0 && request.toTime === null)
+  const isNamed = counts.some(({ stored, withheld }) => stored === saved && withheld > 0)
+  if (removed > 0 && request.toTime === null && !isNamed)
     context.warnings.push(`${plural(removed, 'record')} of the replaced topic are only in ${request.saved}`)
 
   const metadata = buildCombinedMetadata(

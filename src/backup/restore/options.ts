@@ -4,6 +4,7 @@
 //
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
+import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
@@ -225,6 +226,31 @@ export const adviseOnForeignRecords = (): Message =>
  */
 export const formatRetentionCommand = ({ name, toTime }: Pick<RestoreOptions, 'name' | 'toTime'>): Message =>
   kdr('backup', 'restore', name, 'retention', ...(toTime === null ? [] : ['--to-time', formatInstant(toTime)]))
+
+/** Returns the command that restores these topics from the same backup, and with the same choices. */
+export const formatRestoreOfTopics = (
+  options: RestoreOptions,
+  what: RestoreOptions['what'],
+  globs: readonly string[],
+  ...more: readonly string[]
+): Message => {
+  const { name, store, topicPrefix, toTime, offsets } = options
+  const flags = compact([
+    ...globs.map((glob) => ['--topic', glob]),
+    topicPrefix !== null && ['--topic-prefix', topicPrefix],
+    toTime !== null && ['--to-time', formatInstant(toTime)],
+    offsets !== 'auto' && ['--offsets', offsets],
+    options.retainedOnly && ['--retained-only'],
+    options.acceptLossy && ['--lossy'],
+    !options.groups && ['--no-groups'],
+    more,
+  ])
+  return kdr('backup', 'restore', name, what, ...flags.flat(), '--store', store)
+}
+
+/** Returns the command that restores a saved copy beside its topics, so that a person can look at its records. */
+export const formatCopyRestore = (copy: string): Message =>
+  kdr('backup', 'restore', copy, 'all', '--topic-prefix', 'saved.')
 
 export interface NotRestoredItem {
   /** The item, such as `user alice`, `topic orders: message.format.version` or `group billing`. */

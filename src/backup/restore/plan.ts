@@ -75,7 +75,20 @@ export interface PartitionRestorePlan {
   readonly gone: number
 }
 
+/** What earlier restores have left in the cluster (see earlier-loads.ts). */
+export interface EarlierLoads {
+  /** The topics that stay as they are, because a restore with other choices has opened them to clients. */
+  readonly otherChoice: readonly string[]
+  /** The unfinished runs whose place this restore takes, each with its topics that this restore does not have. */
+  readonly leftovers: readonly { readonly run: string; readonly topics: readonly string[] }[]
+  /** The topics that have the marker of a load, and records which neither the backup nor a journal explains. */
+  readonly unknownOrigin: readonly { readonly topic: string; readonly id: string | null }[]
+}
+
+export const NO_EARLIER_LOADS: EarlierLoads = { otherChoice: [], leftovers: [], unknownOrigin: [] }
+
 export interface RestorePlan {
+  readonly earlier: EarlierLoads
   readonly topics: readonly TopicRestorePlan[]
   readonly partitions: readonly PartitionRestorePlan[]
   /**
@@ -151,6 +164,8 @@ interface RestorePlanInput extends RestoreCostInput {
    * kdr refuse the restore.
    */
   readonly keepsClientWrites?: boolean
+  /** The topics that an unfinished restore with other choices has loaded. kdr never continues in them. */
+  readonly loadedOtherwise?: ReadonlySet<string>
 }
 
 /**
@@ -181,6 +196,7 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
   if (existing === null) return { selected, existing, was: 'missing', because: null }
 
   const replace = (because: string): TopicComparison => ({ selected, existing, was: 'replace', because })
+  if (input.loadedOtherwise?.has(selected.name)) return replace('a restore with other choices has loaded it')
   if (existing.partitions.length !== selected.source.partitions)
     return replace(
       `it has ${plural(existing.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: ` +
@@ -598,6 +614,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
 
   return {
     plan: {
+      earlier: NO_EARLIER_LOADS,
       topics,
       partitions,
       beyond: input.keepOld ? expiring : [],

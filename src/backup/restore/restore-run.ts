@@ -45,17 +45,49 @@ export interface RunTopic {
   readonly changedAt: Instant
 }
 
+/** The choices that decide which records a restore loads into a topic. */
+export interface RecordChoices {
+  /** It is null for the recovery of a topic that needs only the topic's own saved copy. */
+  readonly backup: string | null
+  /** The digests that stand for the backup. The recovery of a topic has none, so it is compared by the name. */
+  readonly digests: readonly string[]
+  readonly toTime: Instant | null
+  readonly retainedOnly: boolean
+  /** Whether the recovery of a topic adds records from other copies of the topic to those of the backup. */
+  readonly hasSavedRecords: boolean
+}
+
+export const toRecordChoices = (
+  { name, toTime, retainedOnly }: Pick<RestoreOptions, 'name' | 'toTime' | 'retainedOnly'>,
+  more: Partial<RecordChoices>,
+): RecordChoices => ({
+  backup: name,
+  digests: [],
+  toTime,
+  retainedOnly: retainedOnly === true,
+  hasSavedRecords: false,
+  ...more,
+})
+
 export interface RestoreRun {
   readonly run: string
   readonly kind: (typeof RESTORE_KINDS)[number]
   readonly identity: string
   readonly options: RestoreOptions
+  readonly choices: RecordChoices
+  /** Whether it is a rebuild that has deployed the cluster, or has found it deployed. */
+  readonly hasDeployed: boolean
   /** These two are null until the run has decided them. */
   readonly chosen: ChosenBackup | null
   readonly plan: RestorePlan | null
   readonly topics: ReadonlyMap<string, RunTopic>
   /** The topics on which another restore has worked since, each with the id of that run. `topics` lacks them. */
   readonly takenOver: ReadonlyMap<string, string>
+  /**
+   * Every topic id that the run has met, also those of topics that it has deleted. `loaded` says that it may have loaded
+   * records into that topic, and `unknown` that it has found records of unknown origin there.
+   */
+  readonly incarnations: ReadonlyMap<string, 'seen' | 'loaded' | 'unknown'>
   readonly opened: OpenedNames
   /** Whether the run has verified all its topics. It may still have other work, such as starting applications. */
   readonly isRestored: boolean
@@ -105,7 +137,8 @@ const UNTOUCHED = {
 /** What a line of the journal means for the topics. `names` are the topics that its target lists. */
 type LineHandler = (names: readonly string[], target: unknown, key: string) => void
 
-const replayTopics = (lines: readonly JournalLine[], plan: RestorePlan): ReadonlyMap<string, RunTopic> => {
+const replayTopics = (lines: readonly JournalLine[], plan: Pick<RestorePlan, 'topics' | 'partitions'>) => {
+  const incarnations = new Map<string, 'seen' | 'loaded' | 'unknown'>()
   const topics = new Map<string, RunTopic>(
     plan.topics.map(({ target, replaces }) => [target, { ...UNTOUCHED, name: target, formerId: replaces ?? null }]),
   )
@@ -119,8 +152,12 @@ const replayTopics = (lines: readonly JournalLine[], plan: RestorePlan): Readonl
   let at = 0
 
   const update = (names: readonly string[], change: (topic: RunTopic) => Partial<RunTopic>): void => {
-    for (const topic of names.flatMap((name) => topics.get(name) ?? []))
-      topics.set(topic.name, { ...topic, ...change(topic) })
+    for (const topic of names.flatMap((name) => topics.get(name) ?? [])) {
+      const changed = { ...topic, ...change(topic) }
+      topics.set(topic.name, changed)
+      if (changed.id !== null && incarnations.get(changed.id) !== 'loaded')
+        incarnations.set(changed.id, changed.mayHaveRecords ? 'loaded' : 'seen')
+    }
   }
   /** Moves topics forward. A resume repeats steps, which moves no topic back. */
   const advance = (names: readonly string[], state: RunTopic['state'], more: Partial<RunTopic> = {}): void =>
@@ -220,7 +257,18 @@ const replayTopics = (lines: readonly JournalLine[], plan: RestorePlan): Readonl
     handlers[`${line.type} ${line.step}`]?.(toNames(getField(target, 'topics')), target, line.key)
     if (line.type === 'step.settled') advance(toNames(line.opened?.topics), 'open')
   }
-  return topics
+  for (const { id } of toArray(getField(plan, 'earlier', 'unknownOrigin')).filter(isPlainObject))
+    if (typeof id === 'string') incarnations.set(id, 'unknown')
+  return { topics, incarnations }
+}
+
+const readTopicChoices = (lines: readonly JournalLine[]): Partial<RecordChoices> => {
+  const sources = getField(findDecision(lines, ['find-topic'], []), 'sources')
+  const appended = getField(findDecision(lines, ['combine-records'], []), 'appended')
+  return {
+    backup: toText(getField(sources, 'base', 'backup', 'name')),
+    hasSavedRecords: Boolean(appended) || Boolean(getField(sources, 'continuation')),
+  }
 }
 
 /** Reads one journal. Returns null if its run is no restore. */
@@ -232,14 +280,23 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
   if (kind === undefined || options === null) return null
 
   const plan = findDecision<RestorePlan>(lines, ['check-target', 'plan-topic'], ['topics', 'partitions'])
-  const topics = plan === null ? new Map<string, RunTopic>() : replayTopics(lines, plan)
+  const chosen = findDecision<ChosenBackup>(lines, ['choose-backup'], ['archives'])
+  const digests = (chosen?.archives ?? []).slice(-1).map(({ sha256 }) => sha256)
+  const { topics, incarnations } = replayTopics(lines, plan ?? { topics: [], partitions: [] })
   const all = [...topics.values()]
   return {
     run: started.run,
     kind,
     identity: started.identity,
     options,
-    chosen: findDecision<ChosenBackup>(lines, ['choose-backup'], ['archives']),
+    choices: toRecordChoices(options, kind === 'topic' ? readTopicChoices(lines) : { digests }),
+    hasDeployed: lines.some(
+      (line) =>
+        (line.type === 'step.intent' && line.step === 'apply-deployment') ||
+        (line.type === 'step.settled' && line.step === 'note-brokers'),
+    ),
+    chosen,
+    incarnations,
     plan,
     topics,
     takenOver: new Map(),

@@ -327,7 +327,10 @@ export const buildRunDeps = async <Options>(
     printWrapped(terminal, advise`warning: ${warning}`)
 
   // The loss of a recovery includes that of earlier runs for the same failure, which colleagues may have made.
-  const runs = scenario.joinsIncident && readRuns ? await readRuns(localState.store) : localState.store
+  // A restore needs the store anyway, so it waits for the journals of earlier restores.
+  const isRestore = scenario.checkOtherRuns !== undefined
+  const runs =
+    (scenario.joinsIncident || isRestore) && readRuns ? await readRuns(localState.store, !isRestore) : localState.store
   return {
     ...buildRehearsalDeps(invocation, world, session, scenario, options),
     typed: readTypedCommand(invocation, grants.allow),

@@ -60,8 +60,8 @@ const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>
 })
 
 interface TeamDeps extends Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'> {
-  /** Returns the local runs together with those of colleagues. Waits only about a second for the backup store. */
-  readonly readRuns: (local: RunStore) => Promise<RunStore>
+  /** Returns the local runs together with those of colleagues. `quick` waits only about a second for the store. */
+  readonly readRuns: (local: RunStore, quick?: boolean) => Promise<RunStore>
 }
 
 /**
@@ -91,7 +91,7 @@ export const buildTeamDeps = async (
   }
 
   const worker = team.startWorker()
-  const reading = { clock: ports.clock, signal: interruption.signal, quick: true }
+  const reading = { clock: ports.clock, signal: interruption.signal }
   const sharing = createRunSharing({
     team,
     worker,
@@ -104,7 +104,8 @@ export const buildTeamDeps = async (
 
   return {
     ...(store && { store }),
-    readRuns: async (local) => store ?? mergeRunHistory(local, [await readTeamView(team, worker, reading)]).store,
+    readRuns: async (local, quick = true) =>
+      store ?? mergeRunHistory(local, [await readTeamView(team, worker, { ...reading, quick })]).store,
     lock: takeOverStaleLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,
     observe: observeAndLock(world.observe, sharing),

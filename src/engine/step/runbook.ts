@@ -5,9 +5,11 @@ import type { Message } from '../../model/advice.ts'
 import type { Fact } from '../../model/facts.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
 import type { LogEnds } from '../../model/loss.ts'
+import type { TargetIdentity } from '../../model/node.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
+import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
 import type { Step } from './fields.ts'
@@ -179,6 +181,11 @@ export interface Runbook<Options> {
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */
   readonly joinsIncident?: boolean
+  /**
+   * Set if the runbook's result depends on what other runs have done, as that of a restore does. It throws if one of
+   * them rules out the resume of `run`.
+   */
+  readonly checkOtherRuns?: (runs: RunStore, target: TargetIdentity, run: string) => void
   /** The run that this one gives up. Such a runbook verifies nothing, and belongs to the incident of that run. */
   readonly abandons?: { readonly run: string; readonly adviseNext: (options: Options) => Message }
   /** Called before each question that lets logs lose their last records. It returns null if no client is affected. */

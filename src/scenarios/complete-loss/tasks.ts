@@ -58,6 +58,7 @@ import { commitGroupOffsets, repairGroupOffsets } from '../../steps/restore/cons
 import { cacheChainOpener, type RestoreContext } from '../../steps/restore/context.ts'
 import { manageKeptTopics, manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
+import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { compareFeatureLevels } from '../../steps/restore/features.ts'
 import { deleteReturnedFiller, loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { noteFinishedRestore } from '../../steps/restore/note-restore.ts'
@@ -293,6 +294,7 @@ const wireRestore = (
       // Give the topics their temporary settings for the load. This also marks the topics that clients have created, so
       // that a scheduled backup does not take them for complete.
       enterLoadMode({ ...main.planned, protection: undefined }),
+      noteTopicIds(restore),
     ],
     restoreFirstTopics: forEachFirstStage(stages, (stage) => [
       enterLoadMode(stage.planned),

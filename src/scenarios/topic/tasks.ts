@@ -14,6 +14,7 @@ import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/c
 import type { RestoreContext } from '../../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
+import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
@@ -64,7 +65,7 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
       findClients: clients.step,
 
       deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records)],
-      createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded)],
+      createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded), noteTopicIds(restore)],
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
       compareRecords: compareRestoredRecords(restore),
 

@@ -22,6 +22,16 @@ import {
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
 import { chooseTopicSources, type TopicPart, type TopicSources } from '../../backup/recover/topic-sources.ts'
+import {
+  findTopicOwner,
+  hasOnlyClientExtras,
+  hasUnfinishedLoad,
+  isOfUnknownOrigin,
+  isUnfinishedLoad,
+  refuseTopicRecovery,
+} from '../../backup/restore/earlier-loads.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
+import { toRecordChoices } from '../../backup/restore/restore-run.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
 import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
@@ -40,6 +50,7 @@ import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, hours, type Instant, MIB, parseInstant, plural, seconds } from '../../units.ts'
 import { TOPICS_UNREADABLE } from '../restore/context.ts'
+import { listPastRestores, toFoundTopic } from '../restore/earlier-restores.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import {
   DATA_REPORT_STEP_ID,
@@ -103,6 +114,8 @@ export interface TopicIncident {
    * after it. A `backup` of null in one of these stands for the live topic.
    */
   readonly sources: TopicSources
+  /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
+  readonly withheld: readonly string[]
   /** The periods whose records are in no backup. */
   readonly unsaved: readonly UnsavedPeriod[]
   /** The group offsets from a survey that was saved between the last backup and the deletion. */
@@ -203,7 +216,7 @@ const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
 
 const resolveIncident = async (
   world: ReadWorld,
-  { name: topic, toTime, backup }: DataRecoveryOptions,
+  { name: topic, toTime, backup, store, retainedOnly }: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<TopicIncident>> => {
   const signal = world.clock.deadline(hours(1))
@@ -225,9 +238,14 @@ const resolveIncident = async (
     return { unknown: `kdr cannot tell whether ${topic} exists: ${unreadable.error}`, hint: kdr('doctor') }
 
   const foundAt = world.clock.now()
+  const restores = listPastRestores(world, survey)
+  const present = live && survey.contents.known ? toFoundTopic(survey, survey.contents.value, topic) : null
+  const owner = present === null ? undefined : findTopicOwner(restores, present)
   const liveFacts = live && {
     id: live.shape.id,
-    interrupted: isInLoadMode(live),
+    // A half-loaded topic has its final settings if the operator has abandoned the restore and kept it.
+    interrupted:
+      isInLoadMode(live) || (owner !== undefined && owner.restore.abandoned !== null && isUnfinishedLoad(owner)),
     firsts: await readLiveFirstRecords(world, live, signal),
   }
   const search = await chooseTopicSources(
@@ -238,6 +256,22 @@ const resolveIncident = async (
   if ('blocked' in search) return search
 
   const sources = search.target
+  const base = sources.base?.backup?.name ?? null
+  const options = { ...DEFAULT_RESTORE_OPTIONS, store, name: base ?? 'latest', topics: [topic], toTime, retainedOnly }
+  const choices = toRecordChoices(options, { backup: base })
+  // Taking the live topic itself back in time adds no record of another restore to it.
+  const isKeptTopic = sources.original.backup === null && owner?.restore.abandoned != null
+  const refusal = isKeptTopic ? null : refuseTopicRecovery({ options, choices }, owner)
+  if (refusal !== null) return refusal
+
+  const withheld = sources.appended.flatMap(({ id, backup: copy, interrupted }) => {
+    if (id === null) return []
+    const isExplained =
+      copy === null
+        ? (owner !== undefined || present?.hasLoadMarker !== true) && !isOfUnknownOrigin(restores, { id })
+        : hasOnlyClientExtras(restores, choices, id) || !(interrupted || hasUnfinishedLoad(restores, id))
+    return isExplained ? [] : [id]
+  })
   const afterTime = live === null || toTime === null ? null : await countOffsetsAfter(world, live, toTime, signal)
   // If a log no longer starts at offset 0, going back in time would restore its deleted records. So refuse only if
   // every log is complete.
@@ -264,7 +298,7 @@ const resolveIncident = async (
   }
 
   const streams = STREAMS_TOPIC_PATTERN.test(topic)
-  return { target: { topic, foundAt, clusterId, live, afterTime, sources, unsaved, laterOffsets, streams } }
+  return { target: { topic, foundAt, clusterId, live, afterTime, sources, withheld, unsaved, laterOffsets, streams } }
 }
 
 export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string => {
@@ -305,6 +339,7 @@ export const findTopicIncident = (
     why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveIncident(world, options, openStore),
+    migrate: (journalled) => ({ withheld: [], ...journalled }),
     preview: ({ topic, sources }, commands) => ({
       sentence: `recover ${topic} from ${listSourceBackups(sources).join(', then ') || 'its saved copy'}`,
       commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
@@ -368,11 +403,11 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
   let cached: { readonly key: string; readonly combined: CombinedTopic } | null = null
   return async (
     world: Pick<ReadWorld, 'reportProgress'>,
-    { topic, sources, live, laterOffsets }: TopicIncident,
+    { topic, sources, withheld, live, laterOffsets }: TopicIncident,
     { toTime, retainedOnly, saved }: Pick<CombineRequest, 'toTime' | 'retainedOnly' | 'saved'>,
     signal: AbortSignal,
   ): Promise<CombinedTopic> => {
-    const request = { topic, toTime, retainedOnly, sources, saved, live: live?.shape ?? null, laterOffsets }
+    const request = { topic, toTime, retainedOnly, sources, withheld, saved, live: live?.shape ?? null, laterOffsets }
     const key = JSON.stringify(encodeJournalValue(request))
     const progress = (done: number, total: number) =>
       world.reportProgress({

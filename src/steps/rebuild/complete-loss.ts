@@ -3,6 +3,8 @@
 //    it.
 // 2. `checkBackupCoverage` plans the restore, so that its problems show before the cluster is built.
 // 3. `acceptLossSinceBackup` asks the operator to accept that records written after the backup are lost for good.
+
+import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
@@ -36,6 +38,7 @@ import {
 } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
+import { listPastRestores } from '../restore/earlier-restores.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import type { StillLostCheck } from './applications.ts'
@@ -89,8 +92,8 @@ const hasStartingNodes = (now: Survey): boolean =>
       isKnownAs(state, 'running') && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS,
   )
 
-/** Whether an earlier run has restored the topics of this cluster. This may read a whole backup. */
-type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
+/** Says why an earlier run must have built this cluster, or returns null. This may read a whole backup. */
+type PriorRestoreCheck = (world: ReadWorld) => Promise<string | null>
 
 /**
  * Decides in which of the three states of `CompleteLoss` the cluster is, or refuses because data is left.
@@ -102,7 +105,7 @@ type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
 const resolveCompleteLoss = async (
   world: ReadWorld,
   declared: DeclaredLosses,
-  isRestored: PriorRestoreCheck,
+  findPriorRestore: PriorRestoreCheck,
   oldDisks: OldDiskInputs | null,
 ): Promise<StepResolution<CompleteLoss>> => {
   const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
@@ -135,8 +138,8 @@ const resolveCompleteLoss = async (
 
   const resolution = toLossResolution(verdict)
   if ('target' in resolution) return toTarget(resolution.target, verdict.because)
-  if ('full' in verdict && (await isRestored(world)))
-    return toTarget('built', 'there is already a cluster with the records of the backup')
+  const priorRestore = 'full' in verdict ? await findPriorRestore(world) : null
+  if (priorRestore !== null) return toTarget('built', priorRestore)
   // Some nodes are still starting, and a later survey would show which cluster they belong to. A dry run gets the same
   // survey each time, so it cannot tell.
   if (now === previousSurvey && verdict.instead !== null)
@@ -177,7 +180,7 @@ type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
 export const checkCompleteLoss = (
   declared: DeclaredLosses,
   backup: RebuildBackupRef | null,
-  isRestored: PriorRestoreCheck,
+  findPriorRestore: PriorRestoreCheck,
   oldDisks: OldDiskInputs | null,
 ): Decision<CompleteLoss> =>
   decide<CompleteLoss>({
@@ -189,7 +192,7 @@ export const checkCompleteLoss = (
       'A new cluster next to it would never get that data back.',
     budget: { expected: seconds(5), deadline: hours(12) },
     resolve: async (world) => {
-      const found = await resolveCompleteLoss(world, declared, isRestored, oldDisks)
+      const found = await resolveCompleteLoss(world, declared, findPriorRestore, oldDisks)
       if (!('target' in found)) return found
       if (backup === null)
         return {
@@ -224,39 +227,60 @@ export const createStillLostCheck =
     return state === 'kept' ? { blocked: `not everything is lost any more: ${because}`, hint: kdr('diagnose') } : null
   }
 
-// An earlier run may have restored the backup into this cluster, and then stopped before its last steps. kdr recognises
-// such a cluster by two signs: it has exactly the backup's records, and its id differs from that of the cluster that
-// was backed up.
+/**
+ * Whether the cluster has exactly the backup's records, and another id than the cluster that was backed up. That shows
+ * an earlier restore even without its journal.
+ */
+const hasRecordsOfBackup = async (
+  world: ReadWorld,
+  options: RestoreOptions,
+  open: RestoreContext['open'],
+  sourceClusterId: string | null,
+): Promise<boolean> => {
+  const now = await world.survey()
+  if (
+    sourceClusterId === null ||
+    !now.clusterId.known ||
+    now.clusterId.value === sourceClusterId ||
+    !now.contents.known
+  )
+    return false
+
+  const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
+  if (!('target' in planned)) return false
+
+  // `was` is `there` for a topic that already exists, and has no other records than those of the backup.
+  const { topics, partitions, records } = planned.target
+  const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
+  const signal = world.clock.deadline(hours(12))
+  const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
+  for (const { name } of metadata ? selectTopicsWithoutRecords(metadata, options) : []) restored.add(name)
+  const otherTopics = [...now.contents.value.topics.keys()].filter(
+    (name) => !isInfrastructureTopic(name) && !restored.has(name),
+  )
+  return records > 0 && otherTopics.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
+}
 
 /**
- * Returns a function that checks for such an earlier restore. `sourceClusterId` is the id of the cluster that was
- * backed up, or null if it is not known. The backup is read only if this cluster has another id.
+ * Returns the check for a cluster that an earlier run has built. `sourceClusterId` is the id of the cluster that was
+ * backed up, or null if it is not known.
  */
 export const createPriorRestoreCheck =
-  (options: RestoreOptions, open: RestoreContext['open'], sourceClusterId: string | null) =>
-  async (world: ReadWorld): Promise<boolean> => {
+  (options: RestoreOptions, open: RestoreContext['open'], sourceClusterId: string | null): PriorRestoreCheck =>
+  async (world) => {
     const now = await world.survey()
-    if (
-      sourceClusterId === null ||
-      !now.clusterId.known ||
-      now.clusterId.value === sourceClusterId ||
-      !now.contents.known
-    )
-      return false
-
-    const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
-    if (!('target' in planned)) return false
-
-    // `was` is `there` for a topic that already exists, and has no other records than those of the backup.
-    const { topics, partitions, records } = planned.target
-    const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
-    const signal = world.clock.deadline(hours(12))
-    const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
-    for (const { name } of metadata ? selectTopicsWithoutRecords(metadata, options) : []) restored.add(name)
-    const otherTopics = [...now.contents.value.topics.keys()].filter(
-      (name) => !isInfrastructureTopic(name) && !restored.has(name),
-    )
-    return records > 0 && otherTopics.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
+    const rebuild = findUnfinishedRebuild(listPastRestores(world, now), world.clock.now())
+    if (rebuild !== undefined && options.name !== '' && now.partitions.known) {
+      const signal = world.clock.deadline(hours(12))
+      const { topics = [] } = (await (await open(world, signal)).archives.at(-1)?.metadata(signal)) ?? {}
+      const table = now.partitions.value
+      // A topic with the id from the backup is the original: the old disks are back, or the backup is of this cluster.
+      if (!topics.some(({ name, id }) => table.topic(name)?.id === id))
+        return `run ${rebuild.run} has built this cluster, and has not finished`
+    }
+    return (await hasRecordsOfBackup(world, options, open, sourceClusterId))
+      ? 'there is already a cluster with the records of the backup'
+      : null
   }
 
 interface TopicPartitionCount {

@@ -14,7 +14,12 @@ import {
 import { type BrokerFreeSpace, computeLogDirFreeBytes, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
-import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
+import {
+  NO_EARLIER_LOADS,
+  type PartitionRestoreFacts,
+  planRestore,
+  type RestorePlan,
+} from '../../backup/restore/plan.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import {
   computePreservedBaseOffset,
@@ -51,6 +56,12 @@ import {
   surveyWithDefaults,
   TOPICS_UNREADABLE,
 } from './context.ts'
+import {
+  checkEarlierLoads,
+  describeEarlierLoads,
+  listEarlierLoadFollowUps,
+  listEarlierLoadShortfalls,
+} from './earlier-restores.ts'
 import { describeTargetLimits, fitToTarget } from './fit-target.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
@@ -232,8 +243,8 @@ const inspectTargetPartition = async (
   }
 }
 
-// The next two functions find the topics that an earlier run restored and that applications have written to since. The
-// backup's records come before the new ones there, so the restore leaves these topics as they are.
+// The next two functions find the topics that are restored and that applications have written to since, where no journal
+// says so. The backup's records come before the new ones there, so the restore leaves these topics as they are.
 
 /**
  * Compares a partition in the cluster with the backup. Returns `whole` if it has exactly the backup's records, `past`
@@ -364,7 +375,8 @@ const isCutToNothing = (partitions: readonly PartitionRestoreFacts[]): boolean =
  * Makes the plan of a restore, or says why the cluster cannot take it:
  * 1. Open the backup and select its topics.
  * 2. Compare each partition with the cluster, to see what is already loaded.
- * 3. Leave out the topics that are already restored and in use, and a schemas topic that must be merged instead.
+ * 3. Refuse to build on an unfinished restore with other choices. Leave out the topics that are already restored and in
+ *    use, and a schemas topic that must be merged instead.
  * 4. Plan the rest with `planRestore`, and plan again if the cluster needs other settings (fit-target.ts).
  * 5. Collect the notes for the operator.
  */
@@ -436,8 +448,23 @@ export const resolveRestorePlan = async (
 
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
-  const writtenSince =
-    getRebuiltContents === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
+  const isRebuild = getRebuiltContents !== null
+  const loads = checkEarlierLoads(world, now, { options, chain, isRebuild, contents, chosen, deferred, partitions })
+  if ('blocked' in loads) return loads
+
+  const opened = new Set([...loads.inUse, ...loads.earlier.otherChoice])
+  const others = isRebuild ? chosen.filter(({ name }) => !opened.has(name)) : []
+  const grown = await findTopicsWrittenSince(inspection, others, partitions)
+  // Without a journal, the records after --to-time may be those of the backup, and not those of clients.
+  const uncut = others.flatMap(({ name, source }) =>
+    grown.has(name) &&
+    !loads.known.has(name) &&
+    partitions.get(source.name)?.some(({ records, stored }) => records < stored.records)
+      ? [name]
+      : [],
+  )
+  const earlier = { ...loads.earlier, otherChoice: [...loads.earlier.otherChoice, ...uncut] }
+  const writtenSince = new Set([...loads.inUse, ...grown].filter((name) => !uncut.includes(name)))
   const emptySchemaTopics = getRebuiltContents === null ? new Set<string>() : findEmptySchemaTopics(now)
 
   const schemasTopic = getBackupSchemasTopic(metadata)
@@ -452,7 +479,9 @@ export const resolveRestorePlan = async (
     partitions.get(schemasTopic)?.[0]?.checkpoint?.state === 'foreign' && !emptySchemaTopics.has(schemasTopic)
   // If a registry has used its topic, do not load it: `restoreSchemas` adds the missing schemas instead.
   const isMerged = registryRefusal !== null || (hasSchemasTopic && hasOtherSchemas && chosen.length > 1)
-  const selected = chosen.filter(({ name }) => !writtenSince.has(name) && !(isMerged && name === schemasTopic))
+  const selected = chosen.filter(
+    ({ name }) => !opened.has(name) && !grown.has(name) && !(isMerged && name === schemasTopic),
+  )
 
   // A topic has "inherited" the old brokers' defaults. Where the new brokers differ, it gets those values as its own.
   const inherited = applyInheritedConfigs(selected, {
@@ -479,7 +508,8 @@ export const resolveRestorePlan = async (
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
     emptyTopics: emptySchemaTopics,
-    keepsClientWrites: getRebuiltContents !== null,
+    keepsClientWrites: isRebuild,
+    loadedOtherwise: loads.replaced,
     // After a rebuild, retention stays suspended where restored records would otherwise expire at once.
     keepOld: getRebuiltContents !== null && !options.restoreRetention,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
@@ -509,6 +539,10 @@ export const resolveRestorePlan = async (
     ),
     writtenSince.size > 0 &&
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
+    ...describeEarlierLoads(earlier),
+    earlier.unknownOrigin.length > 0 &&
+      `no journal explains some records of ${joinTruncated(earlier.unknownOrigin.map(({ topic }) => topic))}: ` +
+        'kdr saves them, and appends none',
     ...planned.plan.notes,
     ...describeTargetLimits(now, metadata, fit.target),
     typeof target !== 'function' &&
@@ -521,7 +555,14 @@ export const resolveRestorePlan = async (
     chain.deleted && describeDeletedRecords(chain.deleted, options),
     restoresData({ options }) && describeZstdFallback([...backupPartitions.values()]),
   ])
-  return { target: { ...planned.plan, notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored], notes } }
+  return {
+    target: {
+      ...planned.plan,
+      earlier,
+      notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored],
+      notes,
+    },
+  }
 }
 
 export const checkRestoreTarget = (
@@ -542,9 +583,12 @@ export const checkRestoreTarget = (
         await precheckReplacedTopics(world, await open(world, world.clock.deadline(hours(12))), options, planned.target)
       return planned
     },
+    shortfalls: (_, { earlier }) => listEarlierLoadShortfalls(earlier),
+    followUps: ({ earlier }) => listEarlierLoadFollowUps(options, earlier),
     // Journals of older releases lack these fields. `beyond` lists the topics whose retention stays suspended; it is
     // empty because those releases restored every retention at once.
     migrate: ({ topics, ...journalled }) => ({
+      earlier: NO_EARLIER_LOADS,
       beyond: [],
       forecast: null,
       diskWarning: null,

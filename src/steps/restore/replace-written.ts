@@ -11,7 +11,8 @@
 
 import { appendClientWrites, getCopyChainPrefix, type TopicCopy } from '../../backup/recover/client-writes.ts'
 import { readAllSegments } from '../../backup/recover/combined-archive.ts'
-import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
+import { hasOnlyClientExtras } from '../../backup/restore/earlier-loads.ts'
+import { DEFAULT_RESTORE_OPTIONS, formatCopyRestore, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
@@ -21,6 +22,7 @@ import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { asProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { countOffsets, findLiveTopic } from '../data/find-topic.ts'
@@ -41,6 +43,7 @@ import {
   requireReadableChain,
   TOPICS_UNREADABLE,
 } from './context.ts'
+import { getChainChoices, listPastRestores, listTopicIds, type TopicIds } from './earlier-restores.ts'
 import { type LiveClients, readTopicCopies } from './order.ts'
 import { resolveRestorePlan } from './plan.ts'
 import { deriveDecision, narrowPlan } from './plan-views.ts'
@@ -175,6 +178,9 @@ interface CopiedTopic extends ReplacedTopic {
 
 interface Replacement {
   readonly topics: readonly CopiedTopic[]
+  /** The ids of the incarnations whose records kdr does not append, and the copies that have such records. */
+  readonly withheld: readonly string[]
+  readonly withheldIn: readonly string[]
   readonly plan: RestorePlan
   /** The digest of the combined backup in memory. A resumed run must find the same records. */
   readonly sha256: string
@@ -201,13 +207,42 @@ export const omitWorkers = ({ pods: _pods, shards: _shards, ...options }: Restor
 /** Returns a function that combines the backup with the saved copies of some topics, and caches its last result. */
 const cacheCombiner = (restore: RestoreContext, live: LiveClients) => {
   let cached: { readonly key: string; readonly result: Awaited<ReturnType<typeof appendClientWrites>> } | null = null
-  return async (world: Parameters<RestoreContext['open']>[0], topics: readonly CopiedTopic[], signal: AbortSignal) => {
-    const key = JSON.stringify(encodeJournalValue(topics))
+  return async (
+    world: Parameters<RestoreContext['open']>[0],
+    { topics, withheld }: Pick<Replacement, 'topics' | 'withheld'>,
+    signal: AbortSignal,
+  ) => {
+    const key = JSON.stringify(encodeJournalValue([topics, withheld]))
     if (cached?.key === key) return cached.result
-    const request = { chain: await openChosenChain(restore, world, signal), toTime: restore.options.toTime, topics }
+    const request = {
+      chain: await openChosenChain(restore, world, signal),
+      toTime: restore.options.toTime,
+      topics,
+      withheld,
+    }
     cached = { key, result: await appendClientWrites(await live.openStore(), request, signal) }
     return cached.result
   }
+}
+
+/**
+ * Lists the incarnations whose copies may have records of a restore with other choices. The plan has judged the present
+ * incarnation of each topic, and the journals must vouch for the earlier ones.
+ */
+const listWithheldIds = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  topics: readonly CopiedTopic[],
+  signal: AbortSignal,
+) => {
+  const restores = listPastRestores(world, await world.survey(['partitions']))
+  const choices = getChainChoices(restore.options, await openChosenChain(restore, world, signal))
+  const unknown = new Set(restore.plan.value().earlier.unknownOrigin.map(({ id }) => id))
+  return topics.flatMap((topic) =>
+    compact([topic.id, ...topic.copies.map(({ id }) => id)]).filter(
+      (id) => unknown.has(id) || (id !== topic.id && !hasOnlyClientExtras(restores, choices, id)),
+    ),
+  )
 }
 
 interface CombineSetup {
@@ -236,7 +271,8 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
         return { topic, id, ends, copies: isConnect(topic) ? [] : copies }
       })
 
-      const { archive, segments, appended, warnings } = await combine(world, topics, signal)
+      const withheld = await listWithheldIds(restore, world, topics, signal)
+      const { archive, segments, appended, warnings, withheldIn } = await combine(world, { topics, withheld }, signal)
       await readAllSegments(segments, createReadReporter(world), signal)
 
       // Plan the restore of the combined backup as if these topics were already deleted.
@@ -256,8 +292,15 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
         replaces: ids.get(each.target) ?? null,
       }))
       const { sha256 } = archive.backupManifest.manifest
-      return { target: { topics, plan: { ...planned.target, topics: topicPlans }, sha256, appended, warnings } }
+      const plan = { ...planned.target, topics: topicPlans }
+      return { target: { topics, withheld, withheldIn, plan, sha256, appended, warnings } }
     },
+    migrate: (journalled) => ({ withheld: [], withheldIn: [], ...journalled }),
+    followUps: ({ withheldIn }) =>
+      withheldIn.map((copy) => ({
+        text: `check whether you need the records that are only in ${copy}`,
+        command: formatCopyRestore(copy),
+      })),
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     summary: ({ plan, appended, warnings }) =>
       [
@@ -307,7 +350,10 @@ export const replaceWrittenTopics = ({
     preview: ({ topics, unfenced }, commands) => ({
       sentence: `delete and create again: ${joinTruncated(topics, 10)}`,
       changes: compact([
-        !topics.every(isConnect) && 'kdr loads the records of the backup, then the saved ones',
+        !topics.every(isConnect) &&
+          (replacement.value().withheld.length === 0
+            ? 'kdr loads the records of the backup, then the saved ones'
+            : 'kdr loads the records of the backup; saved records that another restore may have written stay in the store'),
         topics.some(isConnect) &&
           `${joinTruncated(topics.filter(isConnect))} gets only the positions of the backup; the newer ones stay in the store`,
         topics.some(isConnect) &&
@@ -346,7 +392,7 @@ export const replaceWrittenTopics = ({
  * does not prove that, because a later attempt or a client may also recreate a topic.
  */
 const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles: () => readonly Obstacle[]) =>
-  decide<TopicSelection>({
+  decide<TopicSelection & TopicIds>({
     id: 'written-check-replaced',
     title: 'Check which topics are ready for their records',
     why: 'A topic that got another record is not deleted.',
@@ -361,9 +407,9 @@ const checkRecreatedTopics = (replacement: Decision<Replacement>, listObstacles:
         const unread = states.find(({ isReady }) => isReady === null)
         if (unread !== undefined) return { unknown: `${unread.topic} could not be read` }
         const topics = states.flatMap(({ topic, isReady }) => (isReady ? [topic] : []))
-        return { target: { topics, obstacles: listObstacles() } }
+        return { target: { topics, obstacles: listObstacles(), ids: listTopicIds(now, topics) } }
       }),
-    migrate: addObstacles,
+    migrate: (journalled) => ({ ids: [], ...addObstacles(journalled) }),
     isRoutine: () => true,
     summary: ({ topics }) => plural(topics.length, 'topic'),
   })
@@ -402,7 +448,7 @@ export const createAttempt = (
     protection: backup.protection,
     options: toReplacementOptions(backup),
     open: async (world, signal) => ({
-      archives: [(await combine(world, replacement.value().topics, signal)).archive],
+      archives: [(await combine(world, replacement.value(), signal)).archive],
       lossy: null,
     }),
     chosen: deriveDecision(

@@ -4,7 +4,7 @@
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
-import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
+import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../../backup/restore/options.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { compact, joinTruncated } from '../../collections.ts'
@@ -13,7 +13,7 @@ import { kdr, type Message } from '../../model/advice.ts'
 import { type ClusterContents, getBrokerDefaults } from '../../model/contents.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
-import { formatInstant, minutes, plural, seconds } from '../../units.ts'
+import { minutes, plural, seconds } from '../../units.ts'
 import {
   protectStep,
   type RestoreContext,
@@ -116,20 +116,10 @@ export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<Restore
  * Returns the command that restores these topics later. A whole restore has already restored all ACLs, so the command
  * then restores only data. After a restore of selected topics, it must also restore their ACLs.
  */
-const formatLaterRestore = (options: RestoreOptions, topics: readonly string[]): Message => {
-  const { name, store, what, topicPrefix, toTime, offsets, excludeTopics = [] } = options
-  const [scope, globs] = options.topics.length === 0 ? ['data', excludeTopics] : [what, topics]
-  const flags = compact([
-    ...globs.map((glob) => ['--topic', glob]),
-    topicPrefix !== null && ['--topic-prefix', topicPrefix],
-    toTime !== null && ['--to-time', formatInstant(toTime)],
-    offsets !== 'auto' && ['--offsets', offsets],
-    options.retainedOnly && ['--retained-only'],
-    options.acceptLossy && ['--lossy'],
-    !options.groups && ['--no-groups'],
-  ])
-  return kdr('backup', 'restore', name, scope, ...flags.flat(), '--store', store)
-}
+const formatLaterRestore = (options: RestoreOptions, topics: readonly string[]): Message =>
+  options.topics.length === 0
+    ? formatRestoreOfTopics(options, 'data', options.excludeTopics ?? [])
+    : formatRestoreOfTopics(options, options.what, topics)
 
 /** Builds the step that reports the topics which --exclude-topic leaves for later, with the command to restore them. */
 export const noteDeferredTopics = (restore: ChosenRestore): Step => {

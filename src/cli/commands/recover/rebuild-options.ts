@@ -14,7 +14,9 @@ import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
 import { openBackupChain } from '../../../backup/read/chain.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { openArchive } from '../../../backup/read/read-archive.ts'
+import { findUnfinishedRebuild } from '../../../backup/restore/earlier-loads.ts'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { readPastRestores } from '../../../backup/restore/past-restores.ts'
 import { compact } from '../../../collections.ts'
 import { KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
@@ -23,6 +25,7 @@ import { mayBeUnmounted } from '../../../model/disks.ts'
 import { describeMove, isSameLocation } from '../../../model/location.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { RebuildQuery } from '../../../model/rebuild.ts'
+import type { Survey } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
 import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
@@ -38,6 +41,7 @@ import {
 import type { Invocation } from '../../invocation.ts'
 import type { AdviceLayout } from '../../output/next.ts'
 import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
+import { openRestoreHistory } from '../../run/restore-history.ts'
 import { readMeasuredLoads } from '../../run/restore-records.ts'
 import {
   chooseBackupStore,
@@ -291,13 +295,20 @@ export const isClusterDataLost = async (
   declared: DeclaredLosses,
   query: RebuildQuery,
   signal: AbortSignal,
-): Promise<boolean> =>
-  // `instead` is the advice for a cluster that is not completely lost.
-  classifyCompleteLoss(
-    await observe(COMPLETE_LOSS_ASPECTS, null, signal, query),
-    declared,
-    ports.platform.rebuild !== null,
-  ).instead === null
+  isRebuilt = async (_: Survey) => false,
+): Promise<boolean> => {
+  const now = await observe(COMPLETE_LOSS_ASPECTS, null, signal, query)
+  const verdict = classifyCompleteLoss(now, declared, ports.platform.rebuild !== null)
+  // `instead` is the advice for a cluster that is not completely lost, and `full` marks a running one with topics.
+  return verdict.instead === null || ('full' in verdict && (await isRebuilt(now)))
+}
+
+/** Whether the cluster still waits for the records of a rebuild. Its own backups are then no candidates. */
+const awaitsRestore = async (invocation: Invocation, world: World, { target, takenAt }: Survey): Promise<boolean> => {
+  const { runs } = await openRestoreHistory(invocation, world)
+  const rebuild = findUnfinishedRebuild(readPastRestores(runs, target), takenAt)
+  return rebuild !== undefined && !rebuild.isRestored && rebuild.abandoned?.topics !== 'keep'
+}
 
 /**
  * Finds the Kubernetes resources that the backup has saved, and hands them to the platform adapter for the rebuild. It
@@ -399,7 +410,9 @@ export const buildRebuildOptions = async (invocation: RebuildInvocation, world: 
   const applications = world.settings.rebuild?.applications ?? []
   const declared = await expandGoneFlag(invocation, world)
   const query = { applications: applications.map(({ name }) => name), deployment }
-  const lost = await isClusterDataLost(world, declared, query, invocation.interruption.signal)
+  const lost = await isClusterDataLost(world, declared, query, invocation.interruption.signal, (now) =>
+    awaitsRestore(invocation, world, now),
+  )
   const pinned = await pinBackupIfPossible(invocation, world, lost)
   await useSavedServices(invocation, world, { ...pinned, applications })
 

@@ -13,6 +13,7 @@ import { adviseOnNamespace } from '../../flags.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { isInClusterRequested } from '../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
+import { openRestoreHistory } from '../../run/restore-history.ts'
 import { buildScenarioOptions, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
 import { openScenarioSession } from '../../run/scenario-session.ts'
 import { buildRehearsalDeps, buildRunDeps } from '../../run/session.ts'
@@ -109,7 +110,9 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')
         const deps = buildRehearsalDeps(invocation, world, session, runbook, options)
-        return rehearse({ ...deps, assumesFailure: assumed !== undefined })
+        const needsHistory = runbook.checkOtherRuns !== undefined && assumed === undefined
+        const history = needsHistory ? await openRestoreHistory(invocation, world) : undefined
+        return rehearse({ ...deps, history, assumesFailure: assumed !== undefined })
       }
       const { executeRun } = await import('../../../engine/runner.ts')
       return executeRun(

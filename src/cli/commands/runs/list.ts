@@ -59,6 +59,7 @@ export const toRunListJson = (summary: RunSummary) => {
     stoppedAt: finished?.stoppedAt ?? null,
     resumable: acceptsResume(summary),
     abandonedBy: summary.abandoned?.by ?? null,
+    supersededBy: summary.supersededBy ?? null,
     path: summary.path,
     shared: shared ? { store: shared.store, alive: shared.lock?.alive ?? null, copy: shared.copy } : null,
   }

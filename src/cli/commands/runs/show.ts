@@ -189,7 +189,7 @@ const formatResumeHint = (summary: RunSummary): Message =>
 
 const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary, following: boolean): void => {
   const { terminal } = invocation
-  const { started, finished, torn, broken, abandoned } = summary
+  const { started, finished, torn, broken, abandoned, supersededBy } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
   // Skip the first line, `run.started`, because the heading above already names the run.
@@ -204,8 +204,10 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
       'note: this machine has lines of the run that this copy lacks; they stay in its state folder',
     )
   if (abandoned !== undefined) printWrapped(terminal, `This run was abandoned by run ${abandoned.by}.`, 'out')
+  if (supersededBy !== undefined) printWrapped(terminal, `The restore ${supersededBy} has taken its place.`, 'out')
   if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary), terminal))
   else if (abandoned !== undefined) terminal.out(advise`Next: ${adviseAfterAbandonment(abandoned)}`)
+  else if (supersededBy !== undefined) terminal.out(advise`Next: ${kdr('runs', 'abandon', summary.run)}`)
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following)
     terminal.out(isResumable(summary) ? formatOpenRun(summary) : advise`Unfinished: ${formatResumeCommand(started)}`)

@@ -40,9 +40,11 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../../invo
 import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
+import { createLazyRecoveryStore } from '../../../run/data-recovery.ts'
 import { openLoadSharing } from '../../../run/load-sharing.ts'
 import { releaseLeasesOfEndedRun } from '../../../run/release-leases.ts'
 import { noteTopicRestore } from '../../../run/resets.ts'
+import { openRestoreHistory } from '../../../run/restore-history.ts'
 import { createForecastWatch, readMeasuredLoads, shareRestoreRecord } from '../../../run/restore-records.ts'
 import {
   buildRehearsalDeps,
@@ -278,13 +280,14 @@ const openRestoreSession = async (
       return detached && { resume: detached }
     }
 
+    const copies = createLazyRecoveryStore(invocation, chosen.where, { getOwner: session.getRun })
     const close = async (): Promise<void> => {
       await settlePods()
       session.close()
-      await Promise.allSettled([store.close(), world.close()])
+      await Promise.allSettled([store.close(), copies.close(), world.close()])
     }
 
-    const scenario = buildRestoreRunbook(source, sharing, async () => ({ store }))
+    const scenario = buildRestoreRunbook(source, sharing, copies.openStore)
     return { world, session, scenario, findInterrupted, settlePods, close }
   } catch (error) {
     await store.close()
@@ -331,9 +334,10 @@ const startRestore = (
 ): Promise<ExitName> =>
   coordinateRestore(invocation, { chosen, options, dryRun }, async ({ world, session, scenario, findInterrupted }) => {
     if (dryRun)
-      return (await import('../../../../engine/rehearsal.ts')).rehearse(
-        buildRehearsalDeps(invocation, world, session, scenario, options),
-      )
+      return (await import('../../../../engine/rehearsal.ts')).rehearse({
+        ...buildRehearsalDeps(invocation, world, session, scenario, options),
+        history: await openRestoreHistory(invocation, world),
+      })
 
     const { executeRun } = await import('../../../../engine/runner.ts')
     const interrupted = await findInterrupted()

@@ -1,0 +1,62 @@
+// Saves records of unknown origin before `--existing recreate` deletes them. Such records are in a topic that a restore
+// has left unfinished, are not in the backup, and no journal says whether that restore or a client wrote them.
+
+import { isGapBackupFault } from '../../backup/format/manifest.ts'
+import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import { formatCopyRestore } from '../../backup/restore/options.ts'
+import { joinTruncated } from '../../collections.ts'
+import { createReceipt, perform, type Step } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
+import { hours, minutes, plural } from '../../units.ts'
+import type { RecoveryStoreOpener } from '../data/context.ts'
+import { saveCopy } from '../data/replace-topic.ts'
+import { protectStep, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
+
+interface SavedRecords {
+  readonly name: string
+  readonly records: number
+}
+
+export const saveUnknownRecords = (restore: RestoreContext, openStore: RecoveryStoreOpener): Step => {
+  const saved = createReceipt<SavedRecords>()
+  return perform<{ readonly topics: readonly string[] }, SavedRecords>({
+    id: 'save-unknown-records',
+    receipt: saved,
+    title: 'Save the records of unknown origin',
+    brief: true,
+    why: 'Without the journal of the earlier restore, kdr cannot tell its records from those of clients.',
+    effect: 'probe',
+    ...protectStep(restore),
+    budget: { expected: minutes(1), deadline: hours(24) },
+    resolve: async (world) => {
+      const { unknownOrigin } = restore.plan.value().earlier
+      if (unknownOrigin.length === 0) return { nothing: 'there are none' }
+      const now = await world.survey(['partitions', 'contents'])
+      if (!now.partitions.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.partitions.why}` }
+      // A resume saves again what is not deleted yet, because clients may have written since.
+      const table = now.partitions.value
+      const topics = unknownOrigin.flatMap(({ topic, id }) => (table.topic(topic)?.id === id ? [topic] : []))
+      return topics.length === 0 || world.hasSettled('delete-topics')
+        ? { nothing: 'these topics are already deleted' }
+        : { target: { topics } }
+    },
+    preview: ({ topics }) => `back up ${joinTruncated(topics, 10)} into the store`,
+    act: async (world, { topics }, signal) => {
+      const { name, records } = await saveCopy(world, openStore, { topics }, signal)
+      const { manifest } = await loadManifestPair((await openStore()).store, name, signal)
+      if (manifest.partitions.some(({ gaps }) => gaps.some(isGapBackupFault)))
+        throw new KdrError(`the copy ${name} lacks records, so kdr deletes nothing`, { code: 'records-unsaved' })
+      return { name, records }
+    },
+    followUps: ({ topics }) =>
+      saved.value === undefined
+        ? []
+        : [
+            {
+              text: `check whether you need the former records of ${joinTruncated(topics)}, which are saved as ${saved.value.name}`,
+              command: formatCopyRestore(saved.value.name),
+            },
+          ],
+    summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
+  })
+}

@@ -1,0 +1,192 @@
+// A restore is stopped, and the operator runs another with other choices. The stops at every change are in
+// test/long/complete-loss-change-of-mind-simulated.test.ts.
+import { createHash } from 'node:crypto'
+import { describe, expect, it } from 'vitest'
+import { openStoredTopic } from '../../src/backup/recover/incarnations.ts'
+import { sumBy } from '../../src/collections.ts'
+import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
+import { rehearse } from '../../src/engine/rehearsal.ts'
+import { executeRun } from '../../src/engine/runner.ts'
+import { readRunSummary } from '../../src/report/history.ts'
+import { NO_ABORT } from '../helpers/no-abort.ts'
+import { CHOICES, type ChangeOfMind, type Choice, checkChangeOfMind, describeFirstRun, listRebuildStops, openChangeOfMind, type Variant } from './change-of-mind.ts'
+import { produceSampleRecords } from './restore-setup.ts'
+
+/** Presses Ctrl-C once the step has acted. */
+const stopAfter = async (step: string, deps: RunDeps<unknown>): Promise<string> => {
+  const ctrlC = new AbortController()
+  const { run, outcome, why } = await executeRun({
+    ...deps,
+    interrupt: { signal: ctrlC.signal, cause: () => 'SIGINT' },
+    events: (event) => event.type === 'step.acted' && event.step === step && ctrlC.abort(),
+  })
+  expect([ctrlC.signal.aborted, outcome], why).toEqual([true, 'stopped'])
+  return run
+}
+
+const openStopped = async (step = 'load-data', variant: Variant = {}, choice: Choice = 'newest') => {
+  const lost = await openChangeOfMind(variant)
+  return { lost, run: await stopAfter(step, lost.rebuild(choice)) }
+}
+
+const finish = async (deps: RunDeps<unknown>, exit = 'ok', resume?: string): Promise<RunResult> => {
+  const result = await executeRun(deps, resume)
+  expect(result.exit, result.why).toBe(exit)
+  return result
+}
+
+const expectOrders = async (lost: ChangeOfMind, choice: Choice) =>
+  expect((await lost.describe()).topics['orders']).toEqual((await describeFirstRun(choice)).topics['orders'])
+
+const withoutJournal = (deps: RunDeps<unknown>, run: string): RunDeps<unknown> => ({
+  ...deps,
+  store: { ...deps.store, list: () => deps.store.list().filter((id) => id !== run) },
+})
+
+/** kdr 0.5.0 noted no topic ids. */
+const asRelease5 = (deps: RunDeps<unknown>): RunDeps<unknown> => {
+  const steps = (options: unknown) =>
+    deps.scenario.steps(options).map((part) =>
+      part.kind === 'phase' ? { ...part, parts: part.parts.filter(({ id }) => id !== 'note-topic-ids') } : part,
+    )
+  return { ...deps, scenario: { ...deps.scenario, steps } }
+}
+
+const listToDos = ({ verdict }: RunResult) => (verdict.followUps ?? []).map(({ text, command }) => `${text}: ${command}`).join('\n')
+
+describe('a restore with other choices than an unfinished one', () => {
+  it.each([
+    ['this release', (deps: RunDeps<unknown>) => deps],
+    ['kdr 0.5.0', asRelease5],
+  ])('is refused by every command before any change, if %s began the first', async (release, adapt) => {
+    const lost = await openChangeOfMind()
+    const run = await stopAfter('load-data', adapt(lost.rebuild('newest')))
+    const { store } = lost.getSimulation()
+    expect(store.find(run).read().lines.join().includes('note-topic-ids')).toBe(release === 'this release')
+    const before = await lost.describe()
+    const refusal = {
+      exit: 'refused',
+      why: expect.stringContaining(`the unfinished run ${run} has loaded records into`),
+      hint: expect.stringMatching(`kdr runs resume ${run}.*kdr runs abandon ${run} --topics delete`),
+    }
+    for (const choice of ['older', 'next chain', 'retained', 'to-time'] as const)
+      for (const compose of [lost.rebuild, lost.backupRestore, ...(choice === 'to-time' ? [] : [lost.recoverTopic])])
+        expect(await executeRun(compose(choice)), `${compose.name} ${choice}`).toMatchObject(refusal)
+    const dryRun = lost.rebuild('excluded')
+    expect(await rehearse({ ...dryRun, isDryRun: true, history: { runs: dryRun.store, own: null } })).toMatchObject(refusal)
+    expect(await lost.describe()).toEqual(before)
+
+    await finish(lost.rebuild('newest'), 'ok', run)
+    expect(await lost.describe()).toEqual(await describeFirstRun('newest'))
+  })
+
+  it('is refused if only the topics of --first are loaded, and leaves them alone after an abandon', async () => {
+    const { lost, run } = await openStopped('first-load-data', { first: ['orders'] })
+    await finish(lost.rebuild('to-time'), 'refused')
+    const second = await stopAfter('load-data', lost.rebuild('newest'))
+    expect((await finish(lost.rebuild('to-time'), 'refused')).why).toContain(second)
+    await lost.abandon(second, 'delete')
+    expect(listToDos(await finish(lost.rebuild('to-time')))).toMatch(/all --topic orders --to-time \S+ --existing recreate/)
+    await expectOrders(lost, 'newest')
+    expect(readRunSummary(lost.getSimulation().store, run).supersededBy).toBeDefined()
+
+    await finish(lost.backupRestore('to-time', { topics: ['orders'], existing: 'recreate' }))
+    expect(await lost.describe()).toEqual(await describeFirstRun('to-time'))
+  })
+
+  it('is refused if it would keep the new offsets of --offsets mapped', async () => {
+    const { lost } = await openStopped('load-data', {}, 'mapped')
+    expect((await finish(lost.rebuild('newest'), 'refused')).why).toContain('It had --offsets mapped')
+  })
+
+  it('continues with flags that choose the same records, and supersedes the first run', async () => {
+    const { lost, run } = await openStopped()
+    await finish(lost.backupRestore('older', { topicPrefix: 'trial.' }))
+    const second = await finish(lost.rebuild('mapped', { first: ['people'], bytesPerSecond: 1e9 }))
+    await expectOrders(lost, 'newest')
+    expect(readRunSummary(lost.getSimulation().store, run)).toMatchObject({
+      supersededBy: second.run,
+      finished: { hint: expect.not.stringContaining('resume') },
+    })
+  })
+
+  it('runs if the first has loaded nothing, and names a topic that only the first backup has', async () => {
+    const { lost, run } = await openStopped('create-topics', { hasAcls: true })
+    expect(listToDos(await finish(lost.rebuild('older')))).toContain(`keep or delete later: kdr runs abandon ${run}`)
+    await expect(executeRun(lost.rebuild('newest'), run)).rejects.toMatchObject({ code: 'run-superseded' })
+    await lost.abandon(run, 'delete')
+    expect(await lost.describe()).toEqual(await describeFirstRun('older', { hasAcls: true }))
+  })
+
+  it('runs once the topics have other ids, and appends what clients have written to them', async () => {
+    const { lost } = await openStopped()
+    const { write, clock } = lost.getSimulation()
+    await write.restore.deleteTopics(['orders', 'people', 'later'], NO_ABORT)
+    await write.restore.createTopics([{ name: 'people', partitions: 1, replicationFactor: 3, configs: {} }], NO_ABORT)
+    await clock.sleep(5000)
+    await produceSampleRecords(lost.getSimulation(), 'people', 0, 9000, 1, 1)
+    await finish(lost.rebuild('older'))
+    await expectOrders(lost, 'older')
+    expect((await lost.describe()).topics['people']?.records[0]?.at(-1)).toMatch(/^30 \d+ key-9000/)
+  })
+
+  it('replaces the topics with --existing recreate, after which the first run cannot be resumed', async () => {
+    const { lost, run } = await openStopped()
+    expect(listToDos(await finish(lost.backupRestore('older', { existing: 'recreate' })))).toContain(`runs abandon ${run}`)
+    await expect(executeRun(lost.rebuild('newest'), run)).rejects.toMatchObject({ code: 'run-superseded' })
+    await lost.abandon(run, 'delete')
+    expect(await lost.describe()).toEqual(await describeFirstRun('older'))
+  })
+
+  it('appends nothing from a copy that the first run has saved', async () => {
+    const { lost, run } = await openStopped()
+    const recovery = await stopAfter('replace-topic', lost.recoverTopic('newest'))
+    await lost.abandon(recovery, 'delete')
+    await lost.abandon(run, 'delete')
+    await executeRun(lost.recoverTopic('retained'))
+    expect((await lost.describe()).topics['orders']?.records).toEqual((await describeFirstRun('retained')).topics['orders']?.records)
+  })
+})
+
+describe('after `kdr runs abandon --topics keep`', () => {
+  it.each(['rebuild', 'recoverTopic'] as const)('%s refuses other choices, and completes the topic with the same', async (command) => {
+    const { lost, run } = await openStopped('preserve-offsets')
+    await lost.abandon(run, 'keep')
+    await produceSampleRecords(lost.getSimulation(), 'orders', 0, 9000, 1, 1)
+    const { hint } = await finish(lost[command]('retained'), 'refused')
+    expect(hint).toMatch(/^stop the clients.*--topic orders --retained-only --existing recreate/)
+    await finish(lost[command]('newest'))
+    const [records, old] = [await lost.describe(), await describeFirstRun('newest')].map(({ topics }) => topics['orders']?.records[0]?.slice(1) ?? [])
+    expect(records).toEqual([...(old ?? []), expect.stringContaining('key-9000')])
+  })
+})
+
+describe('without the journal of the first run', () => {
+  it.each([
+    ['a rebuild', (lost: ChangeOfMind) => lost.rebuild('retained')],
+    ['the recovery of a topic', (lost: ChangeOfMind) => lost.recoverTopic('retained')],
+    ['--existing recreate', (lost: ChangeOfMind) => lost.backupRestore('retained', { existing: 'recreate' })],
+  ])('%s saves the unexpected records, names the copy, and appends none', async (_, compose) => {
+    const { lost, run } = await openStopped()
+    const { verdict, why } = await executeRun(withoutJournal(compose(lost), run))
+    expect((await lost.describe()).topics['orders']?.records, why).toEqual((await describeFirstRun('retained')).topics['orders']?.records)
+    const [, copy = ''] = /saved as ([\w.-]+)/.exec(JSON.stringify(verdict)) ?? []
+    const { partitions } = await openStoredTopic({ store: lost.store, keyring: null }, copy, 'orders', NO_ABORT)
+    expect(partitions.map(({ records }) => records)).toEqual([120, 80, 140])
+    await finish(lost.backupRestore('newest', { name: copy, topicPrefix: 'saved.' }))
+    expect(Object.fromEntries(lost.getSimulation().state.topics.get('saved.orders')?.configs ?? [])).not.toHaveProperty(['delete.retention.ms'])
+  })
+
+  it('the same choices continue the load', async () => {
+    const { lost, run } = await openStopped()
+    await finish(withoutJournal(lost.rebuild('newest'), run))
+    await expectOrders(lost, 'newest')
+  })
+})
+
+it('a rebuild that is abandoned and repeated with another choice ends like a first run with that choice', async () => {
+  const variant = { hasAcls: true, first: ['people'] }
+  const points = (await listRebuildStops('newest', variant)).filter(({ key, when }) => key === 'load-data' && when === 'after')
+  expect(points).toHaveLength(1)
+  for (const point of points) await checkChangeOfMind(['newest', 'older'], variant, point, 15)
+})

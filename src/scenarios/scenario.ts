@@ -262,9 +262,9 @@ export const loadRunbook = async (
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
     ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
-    ...(rebuilds && after: DEPLOYING_TASKS, find: findRestoreOutage ),
-    ...(subject === 'topic' && find: findRestoreOutage ),
-    ...(restores && checkOtherRuns: restores.refuseSupersededRun ),
+    ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
+    ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
+    ...(restores && { checkOtherRuns: restores.refuseSupersededRun }),
     outline: scenario.outline,
     steps,
   }

@@ -14,11 +14,14 @@ describe.each([
       if (point.when !== 'during') await checkChangeOfMind(['newest', choice], variant, point)
   })
 
-  it.each(OTHERS)('after loading the choice "%s", and repeated with each other, ends like a first run', async (from) => {
-    for (const point of await listRebuildStops(from, variant))
-      if (point.key === 'load-data' && point.when === 'during')
-        for (const to of CHOICES) await checkChangeOfMind([from, to], variant, point)
-  })
+  it.each(OTHERS)(
+    'after loading the choice "%s", and repeated with each other, ends like a first run',
+    async (from) => {
+      for (const point of await listRebuildStops(from, variant))
+        if (point.key === 'load-data' && point.when === 'during')
+          for (const to of CHOICES) await checkChangeOfMind([from, to], variant, point)
+    },
+  )
 
   it('loses nothing if the abandon is killed at any line', async () => {
     for (const point of await listRebuildStops('newest', variant)) {

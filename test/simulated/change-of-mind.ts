@@ -2,7 +2,6 @@
 import { expect } from 'vitest'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import { readRestoreRun } from '../../src/backup/restore/restore-run.ts'
 import type { TopicChoice } from '../../src/engine/abandonment.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
@@ -14,12 +13,25 @@ import { topicScenario } from '../../src/scenarios/topic/index.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { type AbandonIncident, abandonAndRecover, composeAbandon, listStopPoints, type StopPoint } from './abandon-and-recover.ts'
+import {
+  type AbandonIncident,
+  abandonAndRecover,
+  composeAbandon,
+  listStopPoints,
+  type StopPoint,
+} from './abandon-and-recover.ts'
 import { parseAcl } from './authorizer.ts'
 import { APPLICATIONS, composeRebuild } from './complete-loss-setup.ts'
 import { toStoreSources } from './data-recovery-setup.ts'
 import { getDisasters } from './disasters.ts'
-import { backUpSimulation, DEFAULT_RESTORE_OPTIONS, dumpPartition, FIRST_TIMESTAMP, openSourceCluster, produceSampleRecords } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  DEFAULT_RESTORE_OPTIONS,
+  dumpPartition,
+  FIRST_TIMESTAMP,
+  openSourceCluster,
+  produceSampleRecords,
+} from './restore-setup.ts'
 
 export const CHOICES = ['newest', 'older', 'next chain', 'retained', 'to-time', 'mapped', 'excluded'] as const
 export type Choice = (typeof CHOICES)[number]
@@ -35,7 +47,9 @@ const PACE = { poll: seconds(2), heartbeat: seconds(60) }
 
 /** The topic `later` is newer than the older backup. After that backup, Kafka deleted the first 100 records of orders-0. */
 export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant = {}) => {
-  const rights = hasAcls && { rights: { acls: ['TOPIC', 'GROUP'].map((type) => parseAcl(`ALLOW User:app ALL ${type} *`)) } }
+  const rights = hasAcls && {
+    rights: { acls: ['TOPIC', 'GROUP'].map((type) => parseAcl(`ALLOW User:app ALL ${type} *`)) },
+  }
   let simulation = await openSourceCluster({ mode: 'kraft', applications: APPLICATIONS, ...rights })
   const store = createMemoryStore()
   const backUp = async (type: 'full' | 'incremental') => {
@@ -63,7 +77,13 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
     mapped: { offsets: 'mapped' },
     excluded: { excludeTopics: ['orders'] },
   }
-  const toOptions = (choice: Choice, more: Partial<RestoreOptions>): RestoreOptions => ({ ...DEFAULT_RESTORE_OPTIONS, name: newest, first, ...flags[choice], ...more })
+  const toOptions = (choice: Choice, more: Partial<RestoreOptions>): RestoreOptions => ({
+    ...DEFAULT_RESTORE_OPTIONS,
+    name: newest,
+    first,
+    ...flags[choice],
+    ...more,
+  })
   const sources: ScenarioSources = {
     ...toStoreSources(store),
     archives: { open: async (name) => ({ archives: await openBackupChain(store, name, null, NO_ABORT), lossy: null }) },
@@ -74,10 +94,15 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
   const rebuild = (choice: Choice, more: Partial<RestoreOptions> = {}) => {
     simulation = simulation.reboot()
     const backup = toOptions(choice, { restoreRetention: true, ...more })
-    return composeRebuild({ simulation, store, name: newest, before: {} }, { backup }, { pace: PACE }).deps as RunDeps<unknown>
+    return composeRebuild({ simulation, store, name: newest, before: {} }, { backup }, { pace: PACE })
+      .deps as RunDeps<unknown>
   }
   const backupRestore = (choice: Choice, more: Partial<RestoreOptions> = {}) =>
-    ({ ...rebuild(choice), scenario: buildRestoreRunbook(sources.archives, undefined, sources.openStore), options: toOptions(choice, more) }) as RunDeps<unknown>
+    ({
+      ...rebuild(choice),
+      scenario: buildRestoreRunbook(sources.archives, undefined, sources.openStore),
+      options: toOptions(choice, more),
+    }) as RunDeps<unknown>
   const recoverTopic = (choice: Choice) => {
     const [deps, { name: backup, toTime, retainedOnly }] = [rebuild(choice), toOptions(choice, {})]
     const data = { store: 'memory', name: 'orders', backup, toTime, retainedOnly }
@@ -92,7 +117,9 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
     return {
       records: records.map((lines) => lines.map((line) => line.replace(/-x+/, ''))),
       settings: Object.fromEntries(simulation.state.topics.get(topic)?.configs ?? []),
-      offsets: (group?.offsets ?? []).flatMap((at) => (at.topic === topic ? [`${at.partition} ${at.offset}`] : [])).sort(),
+      offsets: (group?.offsets ?? [])
+        .flatMap((at) => (at.topic === topic ? [`${at.partition} ${at.offset}`] : []))
+        .sort(),
     }
   }
 
@@ -104,7 +131,9 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
     recoverTopic,
     getSimulation: () => simulation,
     abandon: async (run: string, topics: TopicChoice) => {
-      const result = await executeRun(await composeAbandon(rebuild('newest'), run, { sources, options: { topics, producersStopped: true } }))
+      const result = await executeRun(
+        await composeAbandon(rebuild('newest'), run, { sources, options: { topics, producersStopped: true } }),
+      )
       expect(result.outcome, result.why).toBe('abandoned')
     },
     describe: async () => {
@@ -137,7 +166,9 @@ export const describeFirstRun = (choice: Choice, { hasAcls = false }: Variant = 
   return end
 }
 
-const toBoot = (lost: ChangeOfMind, choice: Choice): AbandonIncident['boot'] => () => ({ deps: lost.rebuild(choice), kill: lost.getSimulation().kill })
+const toBoot =
+  (lost: ChangeOfMind, choice: Choice): AbandonIncident['boot'] =>
+  () => ({ deps: lost.rebuild(choice), kill: lost.getSimulation().kill })
 
 export const listRebuildStops = async (choice: Choice, variant: Variant): Promise<readonly StopPoint[]> =>
   listStopPoints({ boot: toBoot(await openChangeOfMind(variant), choice) })
@@ -146,7 +177,12 @@ export const listRebuildStops = async (choice: Choice, variant: Variant): Promis
  * Stops a rebuild, abandons it, and rebuilds with another choice. A topic that was open must stay as it was, and all
  * else must be as after a first run. Returns the number of lines in the journal of the abandon.
  */
-export const checkChangeOfMind = async ([from, to]: readonly [Choice, Choice], variant: Variant, point: StopPoint, killLine?: number): Promise<number> => {
+export const checkChangeOfMind = async (
+  [from, to]: readonly [Choice, Choice],
+  variant: Variant,
+  point: StopPoint,
+  killLine?: number,
+): Promise<number> => {
   const label = `${from} to ${to}, ${point.when} ${point.key}, line ${killLine}`
   const lost = await openChangeOfMind(variant)
   const [before, wanted] = [await describeFirstRun(from, variant), await describeFirstRun(to, variant)]
@@ -156,7 +192,9 @@ export const checkChangeOfMind = async ([from, to]: readonly [Choice, Choice], v
     const { lines } = readJournal(store.find(store.list().find((run) => run.includes('complete-loss')) ?? ''))
     const isRestored = lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore')
     const unfenced = lines.flatMap((line) =>
-      line.type === 'step.intent' && line.step.endsWith('lift-fence') ? (line.target as { topics: string[] }).topics : [],
+      line.type === 'step.intent' && line.step.endsWith('lift-fence')
+        ? (line.target as { topics: string[] }).topics
+        : [],
     )
     const open = isRestored ? TOPICS : [...listOpenings(lines).flatMap(({ topics }) => topics), ...unfenced]
 
@@ -167,6 +205,12 @@ export const checkChangeOfMind = async ([from, to]: readonly [Choice, Choice], v
     expect.soft(await lost.describe(), label).toEqual({ ...wanted, topics })
   }
   const options = { topics: 'delete', producersStopped: !variant.hasAcls } as const
-  const incident = { boot: toBoot(lost, from), sources: lost.sources, options, recoverAgain, describeEnd: lost.describe }
+  const incident = {
+    boot: toBoot(lost, from),
+    sources: lost.sources,
+    options,
+    recoverAgain,
+    describeEnd: lost.describe,
+  }
   return abandonAndRecover(incident, point, killLine)
 }

@@ -1,15 +1,19 @@
-// A restore is stopped, and the operator runs another with other choices. The stops at every change are in
-// test/long/complete-loss-change-of-mind-simulated.test.ts.
-import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { openStoredTopic } from '../../src/backup/recover/incarnations.ts'
-import { sumBy } from '../../src/collections.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { readRunSummary } from '../../src/report/history.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { CHOICES, type ChangeOfMind, type Choice, checkChangeOfMind, describeFirstRun, listRebuildStops, openChangeOfMind, type Variant } from './change-of-mind.ts'
+import {
+  type ChangeOfMind,
+  type Choice,
+  checkChangeOfMind,
+  describeFirstRun,
+  listRebuildStops,
+  openChangeOfMind,
+  type Variant,
+} from './change-of-mind.ts'
 import { produceSampleRecords } from './restore-setup.ts'
 
 /** Presses Ctrl-C once the step has acted. */
@@ -46,13 +50,16 @@ const withoutJournal = (deps: RunDeps<unknown>, run: string): RunDeps<unknown> =
 /** kdr 0.5.0 noted no topic ids. */
 const asRelease5 = (deps: RunDeps<unknown>): RunDeps<unknown> => {
   const steps = (options: unknown) =>
-    deps.scenario.steps(options).map((part) =>
-      part.kind === 'phase' ? { ...part, parts: part.parts.filter(({ id }) => id !== 'note-topic-ids') } : part,
-    )
+    deps.scenario
+      .steps(options)
+      .map((part) =>
+        part.kind === 'phase' ? { ...part, parts: part.parts.filter(({ id }) => id !== 'note-topic-ids') } : part,
+      )
   return { ...deps, scenario: { ...deps.scenario, steps } }
 }
 
-const listToDos = ({ verdict }: RunResult) => (verdict.followUps ?? []).map(({ text, command }) => `${text}: ${command}`).join('\n')
+const listToDos = ({ verdict }: RunResult) =>
+  (verdict.followUps ?? []).map(({ text, command }) => `${text}: ${command}`).join('\n')
 
 describe('a restore with other choices than an unfinished one', () => {
   it.each([
@@ -73,7 +80,9 @@ describe('a restore with other choices than an unfinished one', () => {
       for (const compose of [lost.rebuild, lost.backupRestore, ...(choice === 'to-time' ? [] : [lost.recoverTopic])])
         expect(await executeRun(compose(choice)), `${compose.name} ${choice}`).toMatchObject(refusal)
     const dryRun = lost.rebuild('excluded')
-    expect(await rehearse({ ...dryRun, isDryRun: true, history: { runs: dryRun.store, own: null } })).toMatchObject(refusal)
+    expect(await rehearse({ ...dryRun, isDryRun: true, history: { runs: dryRun.store, own: null } })).toMatchObject(
+      refusal,
+    )
     expect(await lost.describe()).toEqual(before)
 
     await finish(lost.rebuild('newest'), 'ok', run)
@@ -86,7 +95,9 @@ describe('a restore with other choices than an unfinished one', () => {
     const second = await stopAfter('load-data', lost.rebuild('newest'))
     expect((await finish(lost.rebuild('to-time'), 'refused')).why).toContain(second)
     await lost.abandon(second, 'delete')
-    expect(listToDos(await finish(lost.rebuild('to-time')))).toMatch(/all --topic orders --to-time \S+ --existing recreate/)
+    expect(listToDos(await finish(lost.rebuild('to-time')))).toMatch(
+      /all --topic orders --to-time \S+ --existing recreate/,
+    )
     await expectOrders(lost, 'newest')
     expect(readRunSummary(lost.getSimulation().store, run).supersededBy).toBeDefined()
 
@@ -132,7 +143,9 @@ describe('a restore with other choices than an unfinished one', () => {
 
   it('replaces the topics with --existing recreate, after which the first run cannot be resumed', async () => {
     const { lost, run } = await openStopped()
-    expect(listToDos(await finish(lost.backupRestore('older', { existing: 'recreate' })))).toContain(`runs abandon ${run}`)
+    expect(listToDos(await finish(lost.backupRestore('older', { existing: 'recreate' })))).toContain(
+      `runs abandon ${run}`,
+    )
     await expect(executeRun(lost.rebuild('newest'), run)).rejects.toMatchObject({ code: 'run-superseded' })
     await lost.abandon(run, 'delete')
     expect(await lost.describe()).toEqual(await describeFirstRun('older'))
@@ -144,21 +157,28 @@ describe('a restore with other choices than an unfinished one', () => {
     await lost.abandon(recovery, 'delete')
     await lost.abandon(run, 'delete')
     await executeRun(lost.recoverTopic('retained'))
-    expect((await lost.describe()).topics['orders']?.records).toEqual((await describeFirstRun('retained')).topics['orders']?.records)
+    expect((await lost.describe()).topics['orders']?.records).toEqual(
+      (await describeFirstRun('retained')).topics['orders']?.records,
+    )
   })
 })
 
 describe('after `kdr runs abandon --topics keep`', () => {
-  it.each(['rebuild', 'recoverTopic'] as const)('%s refuses other choices, and completes the topic with the same', async (command) => {
-    const { lost, run } = await openStopped('preserve-offsets')
-    await lost.abandon(run, 'keep')
-    await produceSampleRecords(lost.getSimulation(), 'orders', 0, 9000, 1, 1)
-    const { hint } = await finish(lost[command]('retained'), 'refused')
-    expect(hint).toMatch(/^stop the clients.*--topic orders --retained-only --existing recreate/)
-    await finish(lost[command]('newest'))
-    const [records, old] = [await lost.describe(), await describeFirstRun('newest')].map(({ topics }) => topics['orders']?.records[0]?.slice(1) ?? [])
-    expect(records).toEqual([...(old ?? []), expect.stringContaining('key-9000')])
-  })
+  it.each(['rebuild', 'recoverTopic'] as const)(
+    '%s refuses other choices, and completes the topic with the same',
+    async (command) => {
+      const { lost, run } = await openStopped('preserve-offsets')
+      await lost.abandon(run, 'keep')
+      await produceSampleRecords(lost.getSimulation(), 'orders', 0, 9000, 1, 1)
+      const { hint } = await finish(lost[command]('retained'), 'refused')
+      expect(hint).toMatch(/^stop the clients.*--topic orders --retained-only --existing recreate/)
+      await finish(lost[command]('newest'))
+      const [records, old] = [await lost.describe(), await describeFirstRun('newest')].map(
+        ({ topics }) => topics['orders']?.records[0]?.slice(1) ?? [],
+      )
+      expect(records).toEqual([...(old ?? []), expect.stringContaining('key-9000')])
+    },
+  )
 })
 
 describe('without the journal of the first run', () => {
@@ -169,12 +189,16 @@ describe('without the journal of the first run', () => {
   ])('%s saves the unexpected records, names the copy, and appends none', async (_, compose) => {
     const { lost, run } = await openStopped()
     const { verdict, why } = await executeRun(withoutJournal(compose(lost), run))
-    expect((await lost.describe()).topics['orders']?.records, why).toEqual((await describeFirstRun('retained')).topics['orders']?.records)
-    const [, copy = ''] = /saved as ([\w.-]+)/.exec(JSON.stringify(verdict)) ?? []
+    expect((await lost.describe()).topics['orders']?.records, why).toEqual(
+      (await describeFirstRun('retained')).topics['orders']?.records,
+    )
+    const [, copy = ''] = /saved (?:as|copy) ([\w.-]+)/.exec(JSON.stringify(verdict)) ?? []
     const { partitions } = await openStoredTopic({ store: lost.store, keyring: null }, copy, 'orders', NO_ABORT)
     expect(partitions.map(({ records }) => records)).toEqual([120, 80, 140])
     await finish(lost.backupRestore('newest', { name: copy, topicPrefix: 'saved.' }))
-    expect(Object.fromEntries(lost.getSimulation().state.topics.get('saved.orders')?.configs ?? [])).not.toHaveProperty(['delete.retention.ms'])
+    expect(Object.fromEntries(lost.getSimulation().state.topics.get('saved.orders')?.configs ?? [])).not.toHaveProperty(
+      ['delete.retention.ms'],
+    )
   })
 
   it('the same choices continue the load', async () => {
@@ -186,7 +210,9 @@ describe('without the journal of the first run', () => {
 
 it('a rebuild that is abandoned and repeated with another choice ends like a first run with that choice', async () => {
   const variant = { hasAcls: true, first: ['people'] }
-  const points = (await listRebuildStops('newest', variant)).filter(({ key, when }) => key === 'load-data' && when === 'after')
+  const points = (await listRebuildStops('newest', variant)).filter(
+    ({ key, when }) => key === 'load-data' && when === 'after',
+  )
   expect(points).toHaveLength(1)
   for (const point of points) await checkChangeOfMind(['newest', 'older'], variant, point, 15)
 })

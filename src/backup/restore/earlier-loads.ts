@@ -35,6 +35,8 @@ interface TopicOwner {
 }
 
 const isKept = ({ abandoned }: PastRestore): boolean => abandoned?.topics === 'keep'
+/** Whether the operator has chosen to start again. kdr may still have spared a topic that the run had not created. */
+const isDiscarded = ({ abandoned }: PastRestore): boolean => abandoned?.topics === 'delete' && abandoned.isFinished
 const isClosed = ({ isFinished, abandoned }: PastRestore): boolean => isFinished || abandoned !== null
 
 /** Without an id or a marker, a loaded topic is recognised by having come at least as far as its load. */
@@ -140,7 +142,7 @@ const listDifferences = ({ options, choices }: NewRestore, earlier: PastRestore,
  * - `in-use`, `other-choice`: it is open to clients, and stays as it is.
  * - `leftover`: it stays unfinished, because the new restore does not have it.
  */
-type Treatment = 'usual' | 'refuse' | 'replace' | 'in-use' | 'other-choice' | 'leftover'
+type Treatment = 'usual' | 'refuse' | 'replace' | 'save-and-replace' | 'in-use' | 'other-choice' | 'leftover'
 
 const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic, differs: boolean): Treatment => {
   const { restore, topic, hasRecords } = owner
@@ -158,6 +160,7 @@ const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic,
   if (!differs) return next.isRebuild && isOpen && live.content !== 'whole' ? 'in-use' : 'usual'
   if (next.options.existing === 'recreate')
     return isOpen && (restore.isFinished || !live.losesOffsets) ? 'usual' : 'replace'
+  if (!isOpen && next.isRebuild && isDiscarded(restore)) return 'save-and-replace'
   if (!isOpen || (!isClosed(restore) && restore.supersededBy === null)) return 'refuse'
   return next.isRebuild ? 'other-choice' : 'usual'
 }
@@ -192,14 +195,16 @@ export const judgeEarlierLoads = (
       : isReplaced && (left.length > 0 || restore.kind === 'complete-loss')
     return needsAbandon ? [{ run: restore.run, topics: left }] : []
   })
+  const toSave = new Set(listNames('save-and-replace'))
   const unknownOrigin = owners.flatMap(({ live, owner }) =>
-    live.content === 'unexpected' && live.hasLoadMarker && (owner === undefined || isOfUnknownOrigin(restores, live))
+    toSave.has(live.name) ||
+    (live.content === 'unexpected' && live.hasLoadMarker && (owner === undefined || isOfUnknownOrigin(restores, live)))
       ? [{ topic: live.name, id: live.id }]
       : [],
   )
   const earlier: EarlierLoads = { otherChoice: listNames('other-choice'), leftovers, unknownOrigin }
   const known = new Set(judged.map(({ name }) => name))
-  return { earlier, known, replaced: new Set(listNames('replace')), inUse: listNames('in-use') }
+  return { earlier, known, replaced: new Set([...listNames('replace'), ...toSave]), inUse: listNames('in-use') }
 }
 
 /** Returns the refusal of `kdr recover topic` if its topic has records of an unfinished restore with other choices. */

@@ -248,10 +248,6 @@ export const formatRestoreOfTopics = (
   return kdr('backup', 'restore', name, what, ...flags.flat(), '--store', store)
 }
 
-/** Returns the command that restores a saved copy beside its topics, so that a person can look at its records. */
-export const formatCopyRestore = (copy: string): Message =>
-  kdr('backup', 'restore', copy, 'all', '--topic-prefix', 'saved.')
-
 export interface NotRestoredItem {
   /** The item, such as `user alice`, `topic orders: message.format.version` or `group billing`. */
   readonly what: string

@@ -61,7 +61,7 @@ const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>
 
 interface TeamDeps extends Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'> {
   /** Returns the local runs together with those of colleagues. `quick` waits only about a second for the store. */
-  readonly readRuns: (local: RunStore, quick?: boolean) => Promise<RunStore>
+  readonly readRuns: (local: RunStore, quick: boolean) => Promise<RunStore>
 }
 
 /**
@@ -104,7 +104,7 @@ export const buildTeamDeps = async (
 
   return {
     ...(store && { store }),
-    readRuns: async (local, quick = true) =>
+    readRuns: async (local, quick) =>
       store ?? mergeRunHistory(local, [await readTeamView(team, worker, { ...reading, quick })]).store,
     lock: takeOverStaleLock(lock, () => openRunHistory(invocation, { quick: true, also: team })),
     sharing,

@@ -541,7 +541,7 @@ export const resolveRestorePlan = async (
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...describeEarlierLoads(earlier),
     earlier.unknownOrigin.length > 0 &&
-      `no journal explains some records of ${joinTruncated(earlier.unknownOrigin.map(({ topic }) => topic))}: ` +
+      `an earlier restore or a client may have written some records of ${joinTruncated(earlier.unknownOrigin.map(({ topic }) => topic))}: ` +
         'kdr saves them, and appends none',
     ...planned.plan.notes,
     ...describeTargetLimits(now, metadata, fit.target),

@@ -11,8 +11,9 @@
 
 import { appendClientWrites, getCopyChainPrefix, type TopicCopy } from '../../backup/recover/client-writes.ts'
 import { readAllSegments } from '../../backup/recover/combined-archive.ts'
+import { adviseOnCopy } from '../../backup/recover/saved-copies.ts'
 import { hasOnlyClientExtras } from '../../backup/restore/earlier-loads.ts'
-import { DEFAULT_RESTORE_OPTIONS, formatCopyRestore, type RestoreOptions } from '../../backup/restore/options.ts'
+import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
@@ -296,11 +297,7 @@ const combineRecords = (restore: RestoreContext, live: LiveClients, { silent, co
       return { target: { topics, withheld, withheldIn, plan, sha256, appended, warnings } }
     },
     migrate: (journalled) => ({ withheld: [], withheldIn: [], ...journalled }),
-    followUps: ({ withheldIn }) =>
-      withheldIn.map((copy) => ({
-        text: `check whether you need the records that are only in ${copy}`,
-        command: formatCopyRestore(copy),
-      })),
+    followUps: ({ withheldIn }) => withheldIn.map((name) => adviseOnCopy({ name, topics: [] }, restore.options.store)),
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
     summary: ({ plan, appended, warnings }) =>
       [

@@ -3,7 +3,7 @@
 
 import { isGapBackupFault } from '../../backup/format/manifest.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
-import { formatCopyRestore } from '../../backup/restore/options.ts'
+import { adviseOnCopy } from '../../backup/recover/saved-copies.ts'
 import { joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
@@ -49,14 +49,7 @@ export const saveUnknownRecords = (restore: RestoreContext, openStore: RecoveryS
       return { name, records }
     },
     followUps: ({ topics }) =>
-      saved.value === undefined
-        ? []
-        : [
-            {
-              text: `check whether you need the former records of ${joinTruncated(topics)}, which are saved as ${saved.value.name}`,
-              command: formatCopyRestore(saved.value.name),
-            },
-          ],
+      saved.value === undefined ? [] : [adviseOnCopy({ name: saved.value.name, topics }, restore.options.store)],
     summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
 }

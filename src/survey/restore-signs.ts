@@ -1,22 +1,10 @@
-// Reads the signs of a restore that has not ended. There are two: the topic setting that marks a topic as being loaded,
-// and the ACLs that mark the restore's fence. The setting comes with the Metadata that kdr reads anyway. The ACLs cost
-// one more request.
-//
-// For each DENY, a restore adds a "marker": the same ACL for a principal that cannot log in. "Probe" topics and ACLs
-// are kdr's own short-lived tests, and do not count.
-import { unique } from '../collections.ts'
 import type { AclBinding } from '../model/contents.ts'
-import { isFenceProbe } from '../model/fence-acls.ts'
+import { listFenceMarkerNames } from '../model/fence-acls.ts'
 import { type Known, known, mapKnown } from '../model/known.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
 import type { MetadataView } from '../ports/kafka.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
-
-const listFencedNames = (markers: readonly AclBinding[], type: 'TOPIC' | 'GROUP'): readonly string[] =>
-  unique(
-    markers.filter((acl) => acl.resourceType === type && !isFenceProbe(acl)).map(({ resourceName }) => resourceName),
-  ).toSorted()
 
 const readFenceMarkers = async (context: SurveyContext): Promise<Known<readonly AclBinding[]>> => {
   const { fenceMarkers } = context.ports.kafka
@@ -42,9 +30,6 @@ export const readRestoreSigns = async (
     .filter(({ name, isLoading }) => isLoading === true && !isProbeTopic(name))
     .map(({ name }) => name)
     .sort()
-  const fenced = mapKnown(await readFenceMarkers(context), (markers) => ({
-    topics: listFencedNames(markers, 'TOPIC'),
-    groups: listFencedNames(markers, 'GROUP'),
-  }))
+  const fenced = mapKnown(await readFenceMarkers(context), listFenceMarkerNames)
   return { restoreSigns: { loading, fenced } }
 }

@@ -33,11 +33,15 @@ interface EnsembleReader extends ZNodeReader {
 
 /** Paths are those of Kafka, for example `/brokers/ids`. The chroot is added to them. */
 export interface ZooKeeperReader extends ZNodeReader {
-  /** Asks all servers in parallel for `srvr`, `mntr` or `ruok`; the answers are by `host:port`. */
+  /**
+   * Asks all servers in parallel for `srvr`, `mntr` or `ruok`; the answers are by `host:port`. An answer may be cut
+   * short once it matches `enough`.
+   */
   fourLetterWord(
     word: 'srvr' | 'mntr' | 'ruok',
     servers: readonly string[],
     signal: AbortSignal,
+    enough?: RegExp,
   ): Promise<ReadonlyMap<string, Known<string>>>
   /** Reads outside the chroot. Omitted if the whole ensemble belongs to this cluster. */
   readonly ensemble?: EnsembleReader

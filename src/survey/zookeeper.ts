@@ -35,6 +35,13 @@ const parseEnsembleVotes = (config: string): EnsembleVoterConfig | null => {
   return voters.length === 0 ? null : { voters, weighted: /^(?:group|weight)\./m.test(config) }
 }
 
+/**
+ * The line after which an answer has all that a survey reads. Only the closed connection marks its end, and a
+ * port-forward of containerd passes that on one second late.
+ */
+const LAST_NEEDED_LINE =
+  /^(?:Node count: \d+|zk_synced_followers\s.+|zk_server_state\s+(?:follower|observer|standalone)|.*not (?:currently serving requests|in the whitelist\.))\r?\n/m
+
 const MODE_PATTERN = /^Mode: (leader|follower|observer|standalone|read-only)\s*$/m
 
 const parseServerMode = (answer: Known<string>, node: ClusterNode | undefined): ZooKeeperServer['mode'] => {
@@ -193,8 +200,8 @@ export const readZooKeeper = async (
   const [replies, votes, tree] = await Promise.all([
     request('srvr, mntr', async (signal) => {
       const [srvr, mntr] = await Promise.all([
-        zk.fourLetterWord('srvr', servers, signal),
-        zk.fourLetterWord('mntr', servers, signal),
+        zk.fourLetterWord('srvr', servers, signal, LAST_NEEDED_LINE),
+        zk.fourLetterWord('mntr', servers, signal, LAST_NEEDED_LINE),
       ])
       return { srvr, mntr }
     }),

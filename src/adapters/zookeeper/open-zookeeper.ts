@@ -29,7 +29,7 @@ const interpretWordAnswer = (word: string, answer: string, by: string): Known<st
 }
 
 /**
- * Sends a four-letter word such as `srvr` to one server, and reads the answer until the server closes the connection.
+ * Sends a four-letter word such as `srvr` to one server, and reads the answer to its end, or until it is `enough`.
  * It never rejects: after an error or an abort the answer is unknown, so that the answers of other servers still count.
  */
 const sendFourLetterWord = (
@@ -38,6 +38,7 @@ const sendFourLetterWord = (
   dial: ZkDial,
   timeout: Millis,
   signal: AbortSignal,
+  enough?: RegExp,
 ): Promise<Known<string>> =>
   new Promise((resolve) => {
     const by = `${word} from ${server}`
@@ -55,7 +56,10 @@ const sendFourLetterWord = (
     const aborted = () => settle(unknown('kdr stopped waiting for the answer', by))
     const timer = setTimeout(() => settle(unknown(`no answer within ${formatDuration(timeout)}`, by)), timeout)
     const ended = () => settle(interpretWordAnswer(word, Buffer.concat(chunks).toString('utf8'), by))
-    socket.on('data', (chunk: Buffer) => chunks.push(chunk))
+    socket.on('data', (chunk: Buffer) => {
+      chunks.push(chunk)
+      if (enough?.test(Buffer.concat(chunks).toString('utf8'))) ended()
+    })
     socket.once('end', ended)
     socket.once('close', ended)
     // This listener stays, because destroying a socket that is still connecting may raise a late error.
@@ -269,10 +273,10 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader & ZooKe
     deleteController: async (signal) => {
       await (await shared.get(signal)).delete(`${chrootReader.ensemble?.chroot ?? ''}${CONTROLLER_ZNODE}`, signal)
     },
-    fourLetterWord: async (word, servers, signal) => {
+    fourLetterWord: async (word, servers, signal, enough) => {
       const answers = servers.map(
         async (server) =>
-          [server, await sendFourLetterWord(word, server, settings.dial, settings.timeout, signal)] as const,
+          [server, await sendFourLetterWord(word, server, settings.dial, settings.timeout, signal, enough)] as const,
       )
       return new Map(await Promise.all(answers))
     },

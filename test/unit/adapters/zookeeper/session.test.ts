@@ -1,10 +1,13 @@
 // Against mock servers that misbehave in ways a real one cannot on demand. test/real covers real answers.
 import { connect, createServer, type Socket } from 'node:net'
 import { describe, expect, it } from 'vitest'
+import { systemClock } from '../../../../src/adapters/system/clock.ts'
 import { openZooKeeper, parseZkServer } from '../../../../src/adapters/zookeeper/open-zookeeper.ts'
+import { buildZooKeeperView, readZooKeeper } from '../../../../src/survey/zookeeper.ts'
 import { findClosedAddress } from '../../../helpers/closed-address.ts'
 import { listenDuringTest } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 const serve = async (onSocket: (socket: Socket) => void): Promise<string> => {
   const server = createServer((socket) => {
@@ -180,6 +183,28 @@ describe("ZooKeeper's four-letter commands", () => {
     expect(found.get(mute)).toMatchObject({ known: false, why: 'no answer within 300 ms' })
     expect(found.get(closed)).toMatchObject({ known: false, why: 'it closed the connection without an answer' })
     expect(found.get(gone)).toMatchObject({ known: false, why: expect.stringContaining('ECONNREFUSED') })
+  })
+
+  it.each([
+    ['leader', ['zk_server_state\tleader\nzk_synced_followers\t1', '2\n'], 12],
+    ['follower', ['zk_server_state\tfoll', 'ower\n'], null],
+  ])('lets a survey read a %s whose connection is not closed, as behind a port-forward', async (mode, mntr, synced) => {
+    const server = await serve((socket) =>
+      socket.once('data', (word) => {
+        const [first = '', rest = ''] =
+          `${word}` === 'mntr' ? mntr : ['Zxid: 0x1f\n', `Mode: ${mode}\nNode count: 30\n`]
+        socket.write(first, () => setTimeout(() => socket.write(rest), 20))
+      }),
+    )
+    const answers = await readZooKeeper(
+      { clock: systemClock, surveySignal: NO_ABORT },
+      reader([], 4000),
+      [server],
+      4000,
+    )
+    expect(buildZooKeeperView(answers, [server], UNKNOWN_VALUE).servers).toMatchObject([
+      { mode: { value: mode }, zxid: { value: 31n }, syncedFollowers: { value: synced } },
+    ])
   })
 
   it('stops waiting when aborted', async () => {

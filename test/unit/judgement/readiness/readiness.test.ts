@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { formatAge, type ReadinessFacts } from '../../../../src/judgement/readiness/check.ts'
 import { checkReadiness, summarizeReadiness } from '../../../../src/judgement/readiness/readiness.ts'
 import { unknown } from '../../../../src/model/known.ts'
-import type { NodePrecautions } from '../../../../src/model/node.ts'
+import type { ClusterNode, NodePrecautions } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { valueOr } from '../../../helpers/facts.ts'
 import { findReadinessIssues, makePrecautions, makeReadyFacts } from '../../../helpers/readiness.ts'
@@ -390,4 +390,33 @@ describe('a readiness check with too little evidence', () => {
 
 it('formats an age with rounding that carries over, such as "2 h" for 1 h 59 min 40 s', () => {
   expect([7_180_000, 86_390_000, 7_500_000].map(formatAge)).toEqual(['2 h', '1 d', '2 h 5 min'])
+})
+
+describe('the start order of pods', () => {
+  const makeSet = (ordered: boolean, replicas: number): ClusterNode['workload'] => {
+    const deletesClaims = { whenScaled: false, whenDeleted: false }
+    return asKnown({ kind: 'StatefulSet', name: 'kafka', version: '', replicas, first: 0, ordered, deletesClaims })
+  }
+  const judge = (workload: ClusterNode['workload']) => {
+    const facts = onSurvey((survey) => ({
+      ...changeNode(survey, 'kafka1', { workload }),
+      target: { ...survey.target, platform: 'kubernetes' },
+    }))
+    return checkReadiness(facts, []).find(({ id }) => id === 'pod-management')
+  }
+
+  it('advises Parallel for an OrderedReady StatefulSet of brokers', () => {
+    expect(judge(makeSet(true, 3))).toMatchObject({
+      severity: 'low',
+      fix: expect.stringMatching(/podManagementPolicy: Parallel.*--cascade=orphan/),
+    })
+  })
+
+  it.each([
+    ['a Parallel StatefulSet', 'PASS', makeSet(false, 3)],
+    ['an unread StatefulSet', 'UNKNOWN', UNKNOWN_VALUE],
+    ['two pods, which never start together', undefined, makeSet(true, 2)],
+  ])('gives %s the result %s', (_, result, workload) => {
+    expect(judge(workload)?.result).toBe(result)
+  })
 })

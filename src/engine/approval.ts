@@ -319,7 +319,9 @@ export const approveStep = async (
 ): Promise<ApprovedAction | undefined> => {
   let target = first
   for (let round = 0; round < MAX_TARGET_CHANGES; round += 1) {
-    const forced = await runGuardsWithRetry(context, step, key, target, resolveAgain)
+    // Without a question, this is the last check before the action.
+    const survey = isHarmlessEffect(step.effect) ? undefined : context.sharedSurvey.offer(step, context.world.survey)
+    const forced = await runGuardsWithRetry(context, step, key, target, resolveAgain, survey)
     if (forced === undefined) return undefined
 
     const preview = buildPreview(context.deps, step, target)
@@ -385,6 +387,7 @@ const runGuardsWithRetry = async (
   key: string,
   target: unknown,
   resolveAgain: () => Promise<unknown>,
+  survey = context.world.survey,
 ): Promise<readonly GuardRefusal[] | undefined> => {
   const { force } = context.deps
   // Without guards, only the identity of the cluster matters, so a quick survey will do. However, a quick survey keeps
@@ -392,7 +395,7 @@ const runGuardsWithRetry = async (
   const isQuickSurveyEnough = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
   const check = async (attempt: number) => {
     await waitForLockRenewal(context)
-    const now = await context.world.survey(isQuickSurveyEnough ? [] : undefined)
+    const now = await survey(isQuickSurveyEnough ? [] : undefined)
     return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
   // A refusal for missing information may disappear with the next survey, and then needs no force.

@@ -33,6 +33,7 @@ import { toOutlineField } from './outline.ts'
 import { buildPreview } from './preview.ts'
 import { redactManifest } from './redact-manifest.ts'
 import type { RunState } from './run-state.ts'
+import { SharedSurvey } from './shared-survey.ts'
 import type { FailedReads } from './step/fields.ts'
 import { type ForEachPart, isWriteStep, type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
@@ -278,6 +279,7 @@ export class RunContext {
   readonly journal: Journal
   readonly lock: AcquiredLock
   readonly answers: AnswerLog
+  readonly sharedSurvey: SharedSurvey
   readonly past: RunState
   /** The ids of the runbook's steps in order, without the steps inside loops and the team's own steps. */
   readonly order: readonly string[]
@@ -292,6 +294,8 @@ export class RunContext {
   readonly open = new Map<string, unknown>()
   /** The keys of the steps that this process has finished, skipped, or found nothing to do for. */
   readonly passed = new Set<string>()
+  /** The keys of the steps that their loop has moved to a later place. */
+  readonly postponed = new Set<string>()
   /** The passed steps that have `failedReads`. Steps that share their reads have one entry. */
   readonly passedReaders = new Map<FailedReads, { readonly step: Step; readonly key: string }>()
   /**
@@ -394,6 +398,7 @@ export class RunContext {
     this.journal = journal
     this.lock = lock
     this.answers = new AnswerLog(deps.ports.clock)
+    this.sharedSurvey = new SharedSurvey(deps.ports.clock)
     this.past = past
 
     const steps = listFixedSteps(parts)
@@ -452,6 +457,7 @@ export class RunContext {
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)
+        this.sharedSurvey.note(now, aspects)
         this.answers.noteSurvey(now)
         return now
       },

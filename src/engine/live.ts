@@ -57,7 +57,7 @@ import {
 } from './step-migration.ts'
 import { computeExtraTimeout, computeWorkTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
-import type { StepInterpreter } from './walk.ts'
+import { ItemPostponed, type StepInterpreter } from './walk.ts'
 
 /** Creates the object to which walk.ts hands each step, phase, choice and loop of a real run. */
 export const createLiveInterpreter = (
@@ -104,7 +104,12 @@ export const createLiveInterpreter = (
     },
     step: async (step, key) => {
       const own = getOwnStep(step)
-      await (own === undefined ? runStep(context, step, key) : runOwnStep(own, key))
+      if (own === undefined) await runStep(context, step, key)
+      // The own steps before a postponed step come up a second time with it.
+      else if (context.postponed.size === 0 || !context.passed.has(key)) {
+        await runOwnStep(own, key)
+        context.sharedSurvey.discard()
+      }
       context.passed.add(key)
       if (step.failedReads !== undefined) context.passedReaders.set(step.failedReads, { step, key })
       context.undoSteps.delete(step.id)
@@ -174,6 +179,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       return await nextAttempt()
     } catch (error) {
       throwIfInterrupted(context)
+      context.sharedSurvey.discard()
       if (error instanceof RenewedLateError) {
         // The request was not sent, so the step finds what is left to do, and passes its guards again.
         context.open.delete(key)
@@ -196,6 +202,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         continue
       }
       const failure = withLoginFailure(stepFailure, deps.ports.findLoginFailure?.())
+      postponeIfPossible(context, step, key, failure)
       journal.record({
         type: 'step.failed',
         step: step.id,
@@ -251,6 +258,19 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       }
     }
   }
+}
+
+/** Throws `ItemPostponed` if the step's loop has other work to do first. Otherwise adds to the failure what is left. */
+const postponeIfPossible = (context: RunContext, step: Step, key: string, failure: StepFailure): void => {
+  const now = context.surveyMemory.last
+  if (step.postpone === undefined || context.open.has(key) || failure.isSecondFailure) return
+  if (now?.target.identity !== context.past.identity) return
+  const { isPostponed, detail } = step.postpone(now)
+  if (detail !== null) failure.message += `; ${detail}`
+  if (!isPostponed) return
+  context.postponed.add(key)
+  context.journal.note(failure.message)
+  throw new ItemPostponed()
 }
 
 /**
@@ -369,6 +389,7 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
   }
 
   const resolveAgain = async () => {
+    context.sharedSurvey.discard()
     const fresh = await resolveStep(context, step, key)
     return fresh !== undefined && step.keepsTarget === true ? target : fresh
   }
@@ -389,7 +410,7 @@ const resolveOnce = async (context: RunContext, step: Step, key: string): Promis
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, computeWorkTimeout(context, step), context.deps.interrupt.signal)
   const reportProgress = createStepReporter(context, step, key, timeout)
-  const takeSurvey = createTaskSurvey(context, reportProgress)
+  const takeSurvey = context.sharedSurvey.offer(step, createTaskSurvey(context, reportProgress))
   // The time of a survey does not count against the step's deadline. A survey has its own, which may be longer in a
   // large cluster or with --timeout.
   const survey: RunContext['world']['survey'] = (aspects, selectWanted) => {
@@ -468,6 +489,7 @@ const performWrite = async (
   const startedAt = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)
+  context.sharedSurvey.discard()
   await settleStep(context, step, key, approved.target, startedAt)
 }
 

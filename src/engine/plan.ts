@@ -18,7 +18,7 @@ import { withoutStepNumber, withStepNumber } from './outline.ts'
 import { type RehearsalState, rehearse, toPlanEvent } from './rehearsal.ts'
 import { isHarmlessEffect, isWriteStep, type Step } from './step.ts'
 import { findSettledStep } from './step-migration.ts'
-import type { StepInterpreter } from './walk.ts'
+import { ItemPostponed, type StepInterpreter } from './walk.ts'
 
 /** The time limit of one rehearsal. Planning must not hold up the recovery. */
 const PLAN_TIMEOUT_MS: Millis = minutes(2)
@@ -83,7 +83,8 @@ const skipFinishedSteps =
       },
       step: async (step, key) => {
         if (await canSkipStep(context, rehearsal, step, key)) return
-        await rehearsal.world.survey()
+        const now = await rehearsal.world.survey()
+        if (context.postponed.has(key) && step.postpone?.(now).isPostponed) throw new ItemPostponed()
         const { projected, endsAt } = rehearsal
         await dryRun.step(step, key)
         // A step that the run has passed is rehearsed only for what it reads, so it must not affect the plan.

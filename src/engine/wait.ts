@@ -257,6 +257,7 @@ export const settleStep = async (
   const { clock } = deps.ports
   const deadline = Math.max(computeSettleTimeout(context, step), step.minTimeout?.(target) ?? 0)
 
+  const survey = context.sharedSurvey.offer(step, world.survey)
   let tracked = target
   const result = await waitUntilDone({
     clock,
@@ -265,7 +266,7 @@ export const settleStep = async (
     ...deps.pace,
     show: createProgressSink((entry) => journal.show(entry), step, key),
     signal: deps.interrupt.signal,
-    fullSurvey: () => world.survey(step.aspects),
+    fullSurvey: () => survey(step.aspects),
     partialSurvey: createPartialSurvey(world, step),
     done: (now) => {
       tracked = step.track?.(now, tracked) ?? tracked

@@ -4,6 +4,9 @@
 import type { ChoiceBranch, ChoicePart, FailureWatch, ForEachPart, RunbookPart, RunbookPhase, Step } from './step.ts'
 import { applyWatch } from './watch.ts'
 
+/** Thrown by an interpreter to leave the current item of a loop. See the field `postpone` of a step. */
+export class ItemPostponed extends Error {}
+
 export interface StepInterpreter {
   /** From here on, the walk is in the numbered step with this number. */
   enter(number: number): void
@@ -50,7 +53,9 @@ const walkPart = async (
         const next = (await interpreter.items(part, keySuffix)).find((item) => !handled.has(item.id ?? item.key))
         if (next === undefined) return
         handled.add(next.id ?? next.key)
-        await walkRunbook(next.parts, interpreter, `${keySuffix}[${next.key}]`, watch)
+        await walkRunbook(next.parts, interpreter, `${keySuffix}[${next.key}]`, watch).catch((error: unknown) => {
+          if (!(error instanceof ItemPostponed)) throw error
+        })
       }
     }
   }

@@ -129,6 +129,73 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
     expect(listViolations(simulation)).toEqual([])
   })
 
+  it('need three surveys each in a group, and two of them follow the answer', async () => {
+    const simulation = await openOutage()
+    const log: string[] = []
+    simulation.state.hooks.hangs = (call) => {
+      if (call === 'platform.members') log.push('survey')
+      return false
+    }
+    await recoverBrokers(simulation, {
+      events: (event) => {
+        if (event.type === 'gate.answered' || event.type === 'step.acted') log.push(`${event.type} ${event.key}`)
+      },
+    })
+    const between = log.slice(log.indexOf('step.acted start-broker[4]') + 1, log.indexOf('step.acted start-broker[5]'))
+    expect(between).toEqual(['survey', 'gate.answered start-broker[5]', 'survey', 'survey'])
+  })
+
+  /** The disks of these brokers are unmounted once the starts are planned. Each is mounted again at the task of its key. */
+  const recoverWithUnmounted = (simulation: Simulation, mountAt: Readonly<Record<string, string | null>>) => {
+    const { mount, unmount } = getDisasters(simulation)
+    const events = (event: RunEvent) => {
+      for (const [node, key] of Object.entries(mountAt))
+        if (event.type === 'step.settled' && event.key === 'plan-starts') unmount(node)
+        else if (event.type === 'step.started' && event.key === key) mount(node)
+    }
+    return recoverBrokers(simulation, { events })
+  }
+  /** Each of the brokers 2, 3 and 4 has the last replica in sync of a partition. */
+  const openLastReplicas = async () => {
+    const simulation = await open([2, 3, 4].map((broker) => [broker, 5, 6]))
+    for (const brokers of [[5], [6], [2, 3, 4]]) await killBrokers(simulation, brokers)
+    return simulation
+  }
+
+  it.each([
+    [{ kafka2: null }, 'broker 2 is', [3, 4, 5, 6]],
+    [{ kafka3: null, kafka4: null }, 'brokers 3, 4 are', [2, 5, 6]],
+    [{ kafka3: null, kafka4: 'await-rejoin[5]' }, 'broker 3 is', [2, 5, 6, 4]],
+  ])('go on if a guard refuses %j, and the run then ends with the refusal', async (mountAt, left, started) => {
+    const simulation = await openLastReplicas()
+    const { result } = await recoverWithUnmounted(simulation, mountAt)
+    expect(result).toMatchObject({
+      exit: 'stopped',
+      why: expect.stringMatching(`blank-disk refuses.*${left} NOT STARTED`),
+    })
+    expect(listStarts(simulation).toSorted()).toEqual(started.toSorted().map((id) => `kafka${id}`))
+    expect(simulation.world.registered()).toHaveLength(started.length + 1)
+
+    for (const [node, key] of Object.entries(mountAt)) if (key === null) getDisasters(simulation).mount(node)
+    const resumed = await recoverBrokers(simulation, { resume: result.run })
+    expect(resumed.result.outcome, resumed.result.why).toBe('recovered')
+    expect(listStarts(simulation)).toHaveLength(5)
+    expect(listViolations(simulation)).toEqual([])
+  })
+
+  it('hold up the broker that lacks the records of a refused one, until that one is back', async () => {
+    const simulation = await open([
+      [2, 3],
+      [2, 4, 5],
+    ])
+    for (const broker of [4, 5, 2, 3]) await killBrokers(simulation, [broker])
+    getDisasters(simulation).damageFolder('kafka3', { topic: 'orders', partition: 0 }, 'shortened')
+    const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[5]' })
+    expect(result.outcome, result.why).toBe('recovered')
+    expect(listStarts(simulation)).toEqual(['kafka4', 'kafka5', 'kafka2', 'kafka3'])
+    expect(simulation.world.log(3, 'orders', 0).end).toBe(10)
+  })
+
   it.runIf(mode === 'kraft')('leave a voter out of the groups', async () => {
     const simulation = await open(
       [

@@ -40,6 +40,13 @@ export interface StepBasics<T> {
   }
   /** Set if the step reads something that no survey reads again, such as a disk. */
   readonly failedReads?: FailedReads
+  /** The step may begin with the survey that the step before it has just taken. See engine/shared-survey.ts. */
+  readonly sharesSurvey?: boolean
+  /**
+   * For a step in a loop that cannot go ahead, and has begun no change. If the answer is `isPostponed`, the run goes on
+   * with the next item, and the loop must list this step again. Otherwise the step fails. kdr adds `detail` to the reason.
+   */
+  readonly postpone?: (now: Survey) => { readonly isPostponed: boolean; readonly detail: string | null }
   /** Tells whether a step that reads has found nothing that the operator must know. Only `-v` then shows it. */
   readonly isRoutine?: (target: T) => boolean
   /**

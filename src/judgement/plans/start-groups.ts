@@ -139,7 +139,7 @@ export const groupStarts = (
 
 /**
  * Returns the groups in the order in which they start. Brokers that depend on a `failed` one move to the end, one by
- * one, because the guards may refuse their start, which ends the run.
+ * one, because the guards may refuse their start.
  */
 export const listStartGroups = (
   order: readonly GroupedStart[],
@@ -151,4 +151,27 @@ export const listStartGroups = (
       deferred.push(start)
   const others = order.filter((start) => !deferred.includes(start))
   return [...groupBy(others, ({ group }) => group).values(), ...deferred.map((start) => [start])]
+}
+
+/**
+ * Lists those of the `later` brokers that must wait while `broker` may not start: their safety depends on a waiting
+ * broker, or their start would start that one too.
+ */
+export const listHeldUpBrokers = (
+  now: PartitionSurvey,
+  order: readonly GroupedStart[],
+  broker: number,
+  later: readonly number[],
+): readonly number[] => {
+  const waiting = [broker]
+  const started = listAllBrokerIds(now).filter((id) => !staysStopped(now, id))
+  for (const id of later) {
+    const after = order.find((start) => start.broker === id)?.after ?? []
+    const mustWait = waiting.some(
+      (other) => after.includes(other) || (staysStopped(now, other) && isStartedAlong(now, other, [...started, id])),
+    )
+    if (mustWait) waiting.push(id)
+    else started.push(id)
+  }
+  return waiting.slice(1)
 }

@@ -67,6 +67,7 @@ import { surveyUntil } from '../polling.ts'
 import { type BrokerArrivals, noRaceGuard, waitForRivals } from './arrivals.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
+import { createStartQueue } from './start-queue.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
 
 const describeStart = ({ broker, because }: PlannedBrokerStart): Message => advise`broker ${broker}: ${because}`
@@ -229,6 +230,10 @@ interface StartPlace {
   readonly rivals: readonly number[]
   /** The brokers that start after this one. */
   readonly later: readonly number[]
+  /** The ids of the steps at which earlier attempts were postponed. The steps before them are done. */
+  readonly postponedAt: readonly string[]
+  /** Lets the other brokers go first if this step cannot go ahead. It must need no result of the steps before it. */
+  readonly mayPostpone: (step: Step) => Step
 }
 
 /**
@@ -238,7 +243,7 @@ interface StartPlace {
 const buildReviveSteps = (
   outage: Decision<BrokerOutage>,
   { disks, arrivals, unblockPod }: RevivalInputs,
-  { broker, isFirstRound, isInGroup, rivals, later }: StartPlace,
+  { broker, isFirstRound, isInGroup, rivals, later, postponedAt, mayPostpone }: StartPlace,
   uncleanCheck: Step,
 ): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
@@ -249,19 +254,23 @@ const buildReviveSteps = (
   }
   const raceGuards = rivals.length === 0 ? [] : [noRaceGuard(race)]
   const guards = [...outageStartGuards(), ...raceGuards]
-  return [
-    ...(rivals.length === 0 ? [] : [waitForRivals(race)]),
+  const parts = [
     uncleanCheck,
     disableUncleanElection(),
     ...electBeforeBrokerStart(disks, broker),
-    reconnectBroker({ from, guards, disks }),
-    stopFailedBroker({ from, guards: [...deadBrokerStopGuards(), ...raceGuards], disks }),
+    mayPostpone(reconnectBroker({ from, guards, disks })),
+    mayPostpone(stopFailedBroker({ from, guards: [...deadBrokerStopGuards(), ...raceGuards], disks })),
     ...(disks.endangered().length === 0 ? [] : copyBeforeBrokerStart(disks, broker, later)),
-    waitForRegistrationExpiry({ from }),
+    mayPostpone(waitForRegistrationExpiry({ from })),
     ...repairBrokerFiles({ from, disks }, isFirstRound),
     ...(unblockPod?.(broker) ?? []),
-    startFailedBroker({ from, guards, disks, arrivals, isInGroup }),
+    mayPostpone(startFailedBroker({ from, guards, disks, arrivals, isInGroup })),
   ]
+  const done = Math.max(
+    0,
+    parts.findLastIndex(({ id }) => postponedAt.includes(id)),
+  )
+  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race))]), ...parts.slice(done)]
 }
 
 export interface BrokerRevival {
@@ -285,15 +294,27 @@ export const reviveEachBroker = (
     return found
   }
 
-  const buildStart = (place: Omit<StartPlace, 'isFirstRound'>) =>
-    buildReviveSteps(outage, inputs, { ...place, isFirstRound: id === 'revive' }, getUncleanCheck(place.broker).step)
+  const queue = createStartQueue(() => plan.valueOrNull()?.order ?? [], arrivals.listFailed)
+  const buildStart = (broker: number, place: Pick<StartPlace, 'isInGroup' | 'rivals' | 'later'>) =>
+    buildReviveSteps(
+      outage,
+      inputs,
+      {
+        ...place,
+        broker,
+        isFirstRound: id === 'revive',
+        postponedAt: queue.listPostponements(broker).map(({ step }) => step),
+        mayPostpone: (step) => ({ ...step, postpone: (now) => queue.postpone(now, broker, step.id) }),
+      },
+      getUncleanCheck(broker).step,
+    )
   const buildWait = (broker: number, isInGroup: boolean) =>
     waitForBrokerRejoin({ from: selectDeadBroker(outage, broker), arrivals, isInGroup })
-  const toItem = (broker: number, stage: 'start' | 'wait', parts: readonly RunbookPart[]) => ({
+  const toItem = (broker: number, stage: 'start' | 'wait', isInGroup: boolean, parts: readonly RunbookPart[]) => ({
     key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
-    id: `${stage}-${broker}`,
+    id: `${stage}-${broker}-${queue.listPostponements(broker).length}`,
     title: `broker ${broker}`,
-    parts,
+    parts: parts.map((part) => (isInGroup && part.kind === 'step' ? { ...part, sharesSurvey: true } : part)),
   })
 
   const each = forEach({
@@ -302,22 +323,20 @@ export const reviveEachBroker = (
     sample: () => [
       ...buildElections(disks, 0, []),
       ...copyBeforeBrokerStart(disks, 0, []),
-      ...buildStart({ broker: 0, isInGroup: false, rivals: [1], later: [] }),
+      ...buildStart(0, { isInGroup: false, rivals: [1], later: [] }),
       buildWait(0, false),
     ],
     items: () => {
-      const groups = listStartGroups(plan.valueOrNull()?.order ?? [], arrivals.listFailed()).map((group) =>
-        group.map(({ broker }) => broker),
-      )
+      const groups = queue.listGroups()
       const all = groups.flat()
       return groups.flatMap((group) => {
         const isInGroup = group.length > 1
         const starts = group.map((broker, at) => {
           const rivals = unique([...group.slice(0, at), ...arrivals.listOverdue()]).filter((other) => other !== broker)
           const later = all.slice(all.indexOf(broker) + 1)
-          return toItem(broker, 'start', buildStart({ broker, isInGroup, rivals, later }))
+          return toItem(broker, 'start', isInGroup, buildStart(broker, { isInGroup, rivals, later }))
         })
-        return [...starts, ...group.map((broker) => toItem(broker, 'wait', [buildWait(broker, isInGroup)]))]
+        return [...starts, ...group.map((broker) => toItem(broker, 'wait', isInGroup, [buildWait(broker, isInGroup)]))]
       })
     },
   })

@@ -60,20 +60,26 @@ export const pauseWhileLockExpired = (context: RunContext, timeout: StallTimeout
   if (lock.isExpired === undefined) return { ports: deps.write, throwIfRefused, confirmLock }
   // All requests wait for one promise, so that record batches keep their order.
   let renewal: Promise<unknown> | null = null
-
-  const ports = interceptRequests(deps.write, async (request, signal, path) => {
+  const { isExpired } = lock
+  const findRenewal = () => {
     lock.check()
-    if (lock.isExpired?.())
+    if (isExpired())
       renewal ??= timeout.exclude(waitForLockRenewal(context)).then(() => {
         renewal = null
       })
-    if (renewal !== null) {
-      await raceAbort(renewal, signal)
+    return renewal
+  }
+
+  const ports = interceptRequests(deps.write, async (request, signal, path) => {
+    const pending = findRenewal()
+    if (pending !== null) {
+      await raceAbort(pending, signal)
       state.isRefused ||= !state.hasBegun || path.some((name) => ALWAYS_GUARDED.includes(name))
     }
     throwIfRefused()
     state.hasBegun = true
     return request()
   })
-  return { ports, throwIfRefused, confirmLock }
+  const waitForRenewal = async () => void (await findRenewal())
+  return { ports, throwIfRefused, confirmLock, lock: { isExpired, waitForRenewal } }
 }

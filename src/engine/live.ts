@@ -485,6 +485,7 @@ const performWrite = async (
 ): Promise<void> => {
   // Check first that no colleague has taken the run over.
   await context.deps.sharing?.confirm('change')
+  await context.lock.confirm?.()
   if (await waitForLockRenewal(context)) throw new RenewedLateError()
   const startedAt = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
@@ -512,6 +513,7 @@ const actOnce = async (
     // A probe writes only to kdr's own objects, so it is repeated like a read.
     change: context.answers.watch(writes.ports, step.effect === 'probe' ? 'read' : 'change'),
     confirmLock: writes.confirmLock,
+    lock: writes.lock,
     extraTimeout: computeExtraTimeout(context),
     survey: createTaskSurvey(context, reportProgress),
     reportProgress,

@@ -41,6 +41,8 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
 
   const eventFields = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
   await deps.sharing?.confirm('change')
+  await context.lock.confirm?.()
+  context.lock.check()
   if (context.lock.isExpired?.()) return 'kdr could not renew its lock'
   journal.show({ type: 'step.started', ...eventFields, why: step.why })
   const preview = buildPreview(deps, step, target)

@@ -55,6 +55,8 @@ export interface AcquiredLock {
   check(): void
   /** Whether a renewal is overdue, so that `check` may not know of a takeover. Omitted if the lock needs no renewals. */
   readonly isExpired?: () => boolean
+  /** Renews the lock now, so that `check` knows of any takeover. If that fails, the lock counts as expired. */
+  readonly confirm?: () => Promise<void>
   release(): Promise<void>
 }
 

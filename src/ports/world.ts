@@ -144,6 +144,11 @@ export interface WriteWorld extends ReadWorld {
    * that the guards must run again. Only an `act` has it.
    */
   readonly confirmLock?: () => Promise<void>
+  /**
+   * For an `act` that lets other processes write, if the run's lock needs renewals. `waitForRenewal` returns once the
+   * lock is not expired, and throws if it is lost or stays expired.
+   */
+  readonly lock?: { readonly isExpired: () => boolean; readonly waitForRenewal: () => Promise<void> } | undefined
 }
 
 // Files that the operator names. A run reads them when it needs them, and again after a resume.

@@ -1,35 +1,13 @@
 // A lock that needs renewals expires while the platform is away, and a colleague may take it over in that time.
 import { expect, it } from 'vitest'
-import type { RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { KdrError } from '../../src/errors.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
+import { withExpiringLock } from './expiring-lock.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { composeBackupRestore } from './usual-runs.ts'
-
-/** Lets the run's lock be expired for `duration` after the first call of `expire`. */
-const withExpiringLock = <T>(deps: RunDeps<T>, duration: Millis, isTakenOver = false) => {
-  const { clock } = deps.ports
-  let renewsAt: number | null = null
-  const isExpired = () => renewsAt !== null && clock.now() < renewsAt
-  const check = () => {
-    if (isTakenOver && renewsAt !== null && !isExpired()) throw new KdrError('ann took it over', { code: 'lock-lost' })
-  }
-  const lock: RunDeps<T>['lock'] = {
-    ...deps.lock,
-    acquire: async (...args) => ({ ...(await deps.lock.acquire(...args)), isExpired, check }),
-  }
-  return {
-    deps: { ...deps, lock },
-    isExpired,
-    expire: () => {
-      renewsAt ??= clock.now() + duration
-    },
-  }
-}
 
 const recoverWithExpiry = async (at: string, duration: Millis, isTakenOver = false) => {
   const simulation = openSimulation()
@@ -65,6 +43,19 @@ it.each(MOMENTS)('changes nothing and journals why if a lock that expired at %s 
   const { starts, lastLine } = await recoverWithExpiry(at, seconds(45), true)
   expect(starts).toEqual([])
   expect(lastLine).toMatchObject({ type: 'run.finished', why: 'ann took it over' })
+})
+
+it('asks for its lock right before a change, and so notices a takeover between two renewals', async () => {
+  const simulation = openSimulation()
+  await simulation.faults.inject('kill-broker', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  const { deps, expire } = withExpiringLock(composeRun(simulation).deps, 0, true)
+  const acquire: typeof deps.lock.acquire = async (...args) => ({
+    ...(await deps.lock.acquire(...args)),
+    confirm: async () => expire(),
+  })
+  expect(await executeRun({ ...deps, lock: { ...deps.lock, acquire } })).toMatchObject({ why: 'ann took it over' })
+  expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
 })
 
 it('gives up after five minutes without a renewal', async () => {

@@ -25,6 +25,7 @@ import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
+import { withExpiringLock } from './expiring-lock.ts'
 import { openSimulation } from './harness.ts'
 import { openLiveLoss } from './live-clients-setup.ts'
 import {
@@ -560,4 +561,58 @@ it('ends a worker pod that cannot read the settings of its topics for 5 min', as
   await third.write.restore.deleteTopics(['orders'], NO_ABORT)
   const pod = help(third, all, 2, 2, minutes(1), third.store.list()[0])
   await expect(pod.ended).rejects.toMatchObject({ code: 'not-seen', message: expect.stringContaining('for 5 min') })
+})
+
+it.each([
+  ['a worker', 'renewed'],
+  ['a worker', 'taken over'],
+  ['a pod', 'renewed'],
+  ['a pod', 'taken over'],
+])('pauses %s while the lock is expired, until it is %s', async (kind, end) => {
+  const all = await prepared()
+  const { store, first, name, second, archives } = all
+  const { clock } = second.beside()
+  const isPod = kind === 'a pod'
+  let isDone = false
+  let start = (_run: string | null) => {}
+  const started = new Promise<string | null>((resolve) => {
+    start = resolve
+  })
+  const loaders: RestoreWorkerPods = {
+    ...{ workers: 1, namespace: 'kafka', command: '' },
+    start: async (run) => start(run),
+    done: () => isDone,
+    finished: async () => isDone,
+  }
+  const sharing = { markers: notesOf(store, 1), takeoverTimeout: minutes(2), ...(isPod && { loaders }) }
+  const workers = isPod ? { pods: { workers: 1, image: null, secret: null, claim: null } } : { shards: 2 }
+  const restore = {
+    ...composeRestore(second, store, { name, bytesPerSecond: 2 * RATE, ...workers }).deps,
+    scenario: buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, sharing),
+  }
+  const { deps, expire } = withExpiringLock(restore, minutes(4), end === 'taken over')
+  void begun(store).then(() => start(null))
+  const result = executeRun(deps)
+  const shard = isPod ? 1 : 2
+  const worker = help(second, all, shard, shard, hours(1), await started)
+  worker.ended.then(() => (isDone = true)).catch(() => {})
+  await worker.loads
+
+  expire()
+  await clock.sleep(seconds(10))
+  const written = loaded(second)
+  await clock.sleep(minutes(3.5))
+  expect(loaded(second)).toBe(written)
+  expect(isDone).toBe(false)
+
+  if (end === 'renewed') {
+    expect((await result).why).toBe('recovered and verified')
+    await expect(worker.ended).resolves.toMatchObject({ name })
+    expect(await records(second)).toEqual(await records(first))
+    expect(notesIn(store)).toEqual([])
+  } else {
+    expect((await result).why).toBe('ann took it over')
+    await clock.sleep(minutes(1))
+    expect(loaded(second)).toBe(written)
+  }
 })

@@ -188,6 +188,8 @@ class AcquiredKubeLease implements AcquiredLock {
   #renewedAt: ReturnType<typeof readClocks>
   /** Why the run no longer has the lock, or null while it has. */
   #lost: string | null = null
+  /** Set from a call of `confirm` until the next renewal. */
+  #isUnconfirmed = false
   #timer: NodeJS.Timeout | null = null
   /** The latest renewal, which may still be under way. */
   #renewal: Promise<void> = Promise.resolve()
@@ -220,6 +222,7 @@ class AcquiredKubeLease implements AcquiredLock {
     try {
       this.#lease = await this.#api.replace(toRenewedLease(this.#lease))
       this.#renewedAt = requestedAt
+      this.#isUnconfirmed = false
       this.#schedule(RENEW_INTERVAL_MS)
     } catch (error) {
       if (hasCode(error, 'conflict', 'not-found')) await this.#reread().catch(() => {})
@@ -252,11 +255,21 @@ class AcquiredKubeLease implements AcquiredLock {
     )
   }
 
+  readonly confirm = async (): Promise<void> => {
+    await this.#renewal
+    if (this.#lost !== null) return
+    if (this.#timer !== null) clearTimeout(this.#timer)
+    this.#isUnconfirmed = true
+    this.#renewal = this.#renew()
+    await this.#renewal
+  }
+
   check(): void {
     if (this.#lost !== null) throw lockLostError(this.holder.run, this.#cluster, this.#lost)
   }
 
   readonly isExpired = (): boolean => {
+    if (this.#isUnconfirmed) return true
     const { wall, monotonic } = readClocks()
     return Math.max(wall - this.#renewedAt.wall, monotonic - this.#renewedAt.monotonic) >= LEASE_DURATION_MS
   }
@@ -357,6 +370,7 @@ const deferLease = (holder: LockHolder, cluster: string, acquire: () => Promise<
       if (refusal !== null) throw lockLostError(holder.run, cluster, errorMessage(refusal))
       acquired?.check()
     },
+    confirm: async () => acquired?.confirm?.(),
     isExpired: () => acquired?.isExpired?.() === true,
     release: async () => {
       released.abort()

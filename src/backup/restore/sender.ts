@@ -341,12 +341,12 @@ export class BrokerLane {
  */
 export const LEASE_WAIT_TIMEOUT_MS: Millis = DEFAULT_STORE_RETRY_TIMEOUT_MS + minutes(1)
 
-export const LEASE_WAIT_MESSAGE = 'the store and the brokers, to see whether this kdr may still write'
+export const LEASE_WAIT_MESSAGE = "the store, the brokers or the run's lock, to see whether this kdr may still write"
 
 export const leaseTimeoutError = (): KdrError =>
   new KdrError(`kdr could not see for ${formatDuration(LEASE_WAIT_TIMEOUT_MS)} whether it may still write`, {
     code: 'load-stuck',
-    hint: 'check the store and the brokers; the loaded records stay, and the same command continues from there',
+    hint: 'check the store, the brokers and the kdr that leads the restore; the loaded records stay, and the same command continues from there',
   })
 
 const formatLeaderClause = (leader: number): string => (leader < 0 ? '' : `, which broker ${leader} led,`)

@@ -17,6 +17,7 @@ import { type Millis, minutes, seconds } from '../../units.ts'
 import {
   type LoadMarkerStore,
   markLoadEnded,
+  markLoadPaused,
   readClaimOwner,
   readShardedLoad,
   releaseShardClaim,
@@ -80,13 +81,14 @@ export class LoadWriteLease {
     this.#closed.abort()
   }
 
-  /** Returns whether the lease is still valid. Throws `load-over` if the load has ended. */
+  /** Returns whether the lease is still valid, and the load is not paused. Throws `load-over` if the load has ended. */
   mayWrite(): boolean {
     if (this.#ended)
       throw new KdrError('the restore that this kdr loads records for has been stopped', {
         code: LOAD_ENDED_CODE,
         exit: 'stopped',
       })
+    if (this.#load.pause?.isOn) return false
     const { now, monotonic } = this.#times()
     // Check both clocks, because the monotonic one stands still while the machine is suspended.
     return Math.max(now - this.#renewedAt.now, monotonic - this.#renewedAt.monotonic) < LEASE_DURATION_MS
@@ -164,7 +166,7 @@ const TAKEOVER_TIMEOUT_MS: Millis = minutes(2)
 
 /** The operations of a worker on the shard that it has acquired. */
 export interface ClaimedRestoreShard {
-  /** Returns false while the lease has expired. Throws `shard-taken` and `load-over`. */
+  /** Returns false while the lease has expired or the load is paused. Throws `shard-taken` and `load-over`. */
   mayWrite(): boolean
   /** Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits 2 min. */
   release(): Promise<void>
@@ -173,6 +175,8 @@ export interface ClaimedRestoreShard {
    * kdr has taken this shard and now coordinates the load. That can happen while this process is suspended.
    */
   end(): Promise<boolean>
+  /** Pauses the load for all workers, or lets it continue. Returns false in the same cases as `end`. */
+  setPaused(isOn: boolean): Promise<boolean>
 }
 
 interface ShardWriterClaim {
@@ -299,12 +303,14 @@ export const acquireRestoreShard = async (
   const release = async () =>
     void (await update((_, deadline) => releaseShardClaim(markers, lease.id, shard, number, deadline)))
 
-  const end = () =>
-    update(async ({ claims, over }, deadline) => {
-      if ((claims.get(shard)?.last ?? 0) > number) return false
-      if (!over) await markLoadEnded(markers, lease.id, deadline)
+  const updateAsOwner = (change: (load: ShardedLoad, deadline: AbortSignal) => Promise<unknown>) =>
+    update(async (load, deadline) => {
+      if ((load.claims.get(shard)?.last ?? 0) > number) return false
+      if (!load.over) await change(load, deadline)
       return true
     })
+  const end = () => updateAsOwner((_, deadline) => markLoadEnded(markers, lease.id, deadline))
+  const setPaused = (isOn: boolean) => updateAsOwner((load, deadline) => markLoadPaused(markers, load, isOn, deadline))
 
   try {
     await waitForWritersToStop(ports, earlierWriters, report, signal)
@@ -316,5 +322,5 @@ export const acquireRestoreShard = async (
     await release()
     throw error
   }
-  return { mayWrite: () => lease.mayWriteShard(shard, number), release, end }
+  return { mayWrite: () => lease.mayWriteShard(shard, number), release, end, setPaused }
 }

@@ -63,6 +63,8 @@ export interface ShardedLoad {
   /** The load has ended, and no kdr may write for it any longer. */
   readonly over: boolean
   readonly claims: ReadonlyMap<number, ShardClaims>
+  /** The latest pause that the coordinator has ordered, if any. No kdr may write while it is on. */
+  readonly pause?: { readonly number: number; readonly isOn: boolean }
 }
 
 /** The shard that the coordinator claims. The other workers begin when they see that claim. */
@@ -76,10 +78,19 @@ export const hasShardedLoadBegun = ({ claims }: ShardedLoad, { options }: Sharde
 
 const RESTORES_FOLDER = 'restores/'
 /**
- * Matches the four kinds of marker: `ID.plan.json`, `ID.over.json` for the end of the load, `ID.shard-2.1.json` for
+ * Matches four kinds of marker: `ID.plan.json`, `ID.over.json` for the end of the load, `ID.shard-2.1.json` for
  * claim number 1 on shard 2, and `ID.shard-2.1.left.json` for the release of that claim.
  */
 const MARKER_NAME_PATTERN = /^(restores\/[\w-]+\.[\w-]+)\.(?:(plan|over)|shard-(\d+)\.(\d+)(\.left)?)\.json$/
+
+/** Matches what follows the id in `ID.pause-1.json`, which begins a pause, and `ID.pause-1.left.json`, which ends it. */
+const PAUSE_SUFFIX_PATTERN = /^\.pause-(\d+)(?:\.left)?\.json$/
+
+const findLatestPause = (id: string, names: readonly string[]): Pick<ShardedLoad, 'pause'> => {
+  const suffixes = names.filter((name) => name.startsWith(id)).map((name) => name.slice(id.length))
+  const number = Math.max(0, ...suffixes.map((suffix) => Number(PAUSE_SUFFIX_PATTERN.exec(suffix)?.[1] ?? 0)))
+  return number === 0 ? {} : { pause: { number, isOn: !suffixes.includes(`.pause-${number}.left.json`) } }
+}
 
 /** Returns the prefix of all loads into one cluster. */
 const buildClusterPrefix = (cluster: string): string => `${RESTORES_FOLDER}${cluster.replaceAll(/[^\w-]/g, '-')}.`
@@ -113,7 +124,7 @@ export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad
         open: numbers.filter((number) => !releasedClaims.has(`${shard} ${number}`)),
       })
     }
-    return { id, over: markersOfLoad.some(({ kind }) => kind === 'over'), claims }
+    return { id, over: markersOfLoad.some(({ kind }) => kind === 'over'), claims, ...findLatestPause(id, names) }
   })
 }
 
@@ -182,6 +193,17 @@ export const readLoadPlan = async ({ store }: LoadMarkerStore, { id }: ShardedLo
 /** Writes the marker after which no worker may write for this load. Running workers stop when they see it. */
 export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal) =>
   writeMarker(markers, `${id}.over.json`, signal)
+
+/** Begins or ends a pause of all workers, unless the load is already in that state. */
+export const markLoadPaused = async (
+  markers: LoadMarkerStore,
+  { id, pause = { number: 0, isOn: false } }: ShardedLoad,
+  isOn: boolean,
+  signal: AbortSignal,
+): Promise<void> => {
+  if (pause.isOn !== isOn)
+    await writeMarker(markers, `${id}.pause-${isOn ? pause.number + 1 : `${pause.number}.left`}.json`, signal)
+}
 
 const buildClaimName = (id: string, shard: number, number: number): string => `${id}.shard-${shard}.${number}`
 

@@ -175,7 +175,13 @@ export class CoordinatorLock implements RunLock {
       await this.#atEnd.catch(() => {})
       await lock.release()
     }
-    return { holder: lock.holder, check: () => lock.check(), isExpired: () => lock.isExpired?.() === true, release }
+    return {
+      holder: lock.holder,
+      check: () => lock.check(),
+      isExpired: () => lock.isExpired?.() === true,
+      confirm: async () => lock.confirm?.(),
+      release,
+    }
   }
 
   async #readHolder({ target }: AcquiredRunLock): Promise<LockHolder | null> {

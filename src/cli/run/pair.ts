@@ -68,6 +68,8 @@ const lockBoth = (target: World, source: World, isPlanned: boolean, note: (text:
         targetLock.check()
         if (isPlanned) sourceLock?.lock.check()
       },
+      confirm: async () =>
+        void (await Promise.all([targetLock.confirm?.(), isPlanned && sourceLock?.lock.confirm?.()])),
       isExpired: () => targetLock.isExpired?.() === true || (isPlanned && sourceLock?.lock.isExpired?.() === true),
       release: async () => {
         await sourceLock?.lock.release().catch(() => {})

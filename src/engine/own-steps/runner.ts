@@ -370,6 +370,7 @@ export class OwnStepRunner {
     }
 
     const running = this.#findRunningProcess(turn)
+    if (!isHarmlessEffect(step.effect)) await this.#context.lock.confirm?.()
     if (this.#context.lock.isExpired?.() && !isHarmlessEffect(step.effect)) {
       const failure = await waitForLockRenewal(this.#context).then(() => null, errorMessage)
       if (failure !== null) return new StepFailure('failed', failure)

@@ -24,7 +24,8 @@
 //    proven to be gone (backup/restore/shard-lease.ts).
 // 6. A process writes records only while it has a lease. Every 5 s it reads the markers and the cluster id, which
 //    renews the lease for 20 s. It stops with `shard-taken` if it finds a higher claim. It stops with `load-over` if it
-//    finds the marker `over`, no plan, or another cluster id.
+//    finds the marker `over`, no plan, or another cluster id. It waits from a marker `pause-<n>` until
+//    `pause-<n>.left`, which the coordinator writes when the run's lock expires and when it is renewed (pause.ts).
 // 7. The owner continues each partition at its log end offset (restore/loader.ts), and then writes its marker `left`.
 // 8. The coordinator watches the offsets (monitors.ts). With --shard, it takes over a shard that makes no progress for
 //    too long, by claiming it. With pods, it waits until each pod has loaded its shard and compared it with the backup.
@@ -53,6 +54,7 @@ import {
   type ShardedLoadSetup,
 } from '../../backup/restore/shard-markers.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
+import { isFatalRunError } from '../../engine/outcome.ts'
 import { type Precaution, perform, type Step } from '../../engine/step.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import { poll } from '../../ports/retry.ts'
@@ -75,6 +77,7 @@ import {
 } from '../restore/loader.ts'
 import { buildPrecheckRequest } from '../restore/precheck.ts'
 import { LoaderPodMonitor, monitorWhile, WorkerShardMonitor } from './monitors.ts'
+import { pauseWorkersWithLock } from './pause.ts'
 
 export const readClusterId = async (
   { backup }: Pick<LoadWorld, 'backup'>,
@@ -201,6 +204,7 @@ const beginSharedLoad = async (coordinator: Coordinator, shardCount: number, sig
       exit: 'unknown',
     })
 
+  await world.lock?.waitForRenewal()
   const { load, producer } =
     (await findResumableLoad(coordinator, cluster, shardCount, signal)) ??
     (await publishNewLoad(coordinator, cluster, shardCount, signal))
@@ -245,7 +249,7 @@ const loadAndSupervise = async (context: SupervisionContext, ownClaim: ClaimedRe
   for (await refresh(); !monitor.allLoaded; await refresh()) {
     // This throws if another process has claimed the coordinator's shard, or if the load is over.
     ownClaim.mayWrite()
-    const stalled = monitor.findStalledShard(clock.monotonic())
+    const stalled = world.lock?.isExpired() ? null : monitor.findStalledShard(clock.monotonic())
     if (stalled !== null) await takeOverShard(context, stalled)
     else {
       world.reportProgress({ detail: monitor.describeWait(clock.monotonic()), measure: monitor.measure })
@@ -272,19 +276,27 @@ export const coordinateShards = async (
     if (schemas.length > 0) {
       ownClaim = await claimShard(SCHEMAS_SHARD, true)
       const { mayWrite, release } = ownClaim
-      await loadPlannedPartitions(world, source, schemas, { producer, mayWrite }, signal).finally(release)
+      await pauseWorkersWithLock(world, lease, ownClaim, signal, (limit) =>
+        loadPlannedPartitions(world, source, schemas, { producer, mayWrite }, limit),
+      ).finally(release)
     }
 
     // The workers begin when they see that the first shard is claimed.
-    ownClaim = await claimShard(1, true)
+    await world.lock?.waitForRenewal()
+    const claim = await claimShard(1, true)
+    ownClaim = claim
     const plansByShard = assignPartitionsToShards(plans, source.stored, shardCount, false)
     const monitor = new WorkerShardMonitor(plansByShard, takeoverTimeout, clock.monotonic())
     const shared = { producer, others: () => monitor.describeProblems(clock.monotonic()) }
-    const loadShard = (shard: number, { mayWrite }: ClaimedRestoreShard) =>
-      loadPlannedPartitions(world, source, plansByShard[shard - 1] ?? [], { ...shared, mayWrite }, signal)
-    await loadAndSupervise({ world, lease, monitor, load: loadShard, claimShard, stopSignal }, ownClaim).finally(
-      ownClaim.release,
-    )
+    const supervise = (limit: AbortSignal) => {
+      const load = (shard: number, { mayWrite }: ClaimedRestoreShard) =>
+        loadPlannedPartitions(world, source, plansByShard[shard - 1] ?? [], { ...shared, mayWrite }, limit)
+      return loadAndSupervise(
+        { world, lease, monitor, load, claimShard, stopSignal: withInterrupt(world, limit) },
+        claim,
+      )
+    }
+    await pauseWorkersWithLock(world, lease, claim, signal, supervise).finally(claim.release)
   } catch (error) {
     // Write the marker `over`, so that the workers stop and wait for a resume. If it cannot be written, they finish
     // their shards.
@@ -307,12 +319,14 @@ const loadWithPods = async (
   const { world, restore, sharing, source } = coordinator
   const { clock } = world
   const stopSignal = withInterrupt(world, signal)
+  await world.lock?.waitForRenewal()
   // Start the pods if they do not run, as after a run that was stopped.
   await loaders.start(world.run, reportTo(world), stopSignal)
   const { load, lease, claimShard } = await beginSharedLoad(coordinator, loaders.workers, stopSignal)
   let ownClaim: ClaimedRestoreShard | null = null
   try {
     // The pods begin when they see this claim.
+    await world.lock?.waitForRenewal()
     ownClaim = await claimShard(POD_COORDINATOR_SHARD)
     const { mayWrite, release } = ownClaim
     const plansByShard = assignPartitionsToShards(restore.plan.value().partitions, source.stored, loaders.workers, true)
@@ -327,9 +341,9 @@ const loadWithPods = async (
       return false
     }
 
-    await poll(clock, checkPods, { until: (done) => done, every: LEASE_POLL_INTERVAL_MS, signal: stopSignal }).finally(
-      release,
-    )
+    await pauseWorkersWithLock(world, lease, ownClaim, stopSignal, (limit) =>
+      poll(clock, checkPods, { until: (done) => done, every: LEASE_POLL_INTERVAL_MS, signal: limit }),
+    ).finally(release)
   } catch (error) {
     // In two cases the pods keep loading: after Ctrl-C, unless the operator deletes them, and after an unknown outcome,
     // which may only mean that this machine has lost its network.
@@ -359,7 +373,11 @@ export const coordinateLoaderPods = async (
     try {
       return await loadWithPods(coordinator, loaders, signal)
     } catch (error) {
-      if (withInterrupt(world, signal).aborted || hasCode(error, 'outcome-unknown', 'run-taken', 'shard-taken'))
+      if (
+        isFatalRunError(error) ||
+        withInterrupt(world, signal).aborted ||
+        hasCode(error, 'outcome-unknown', 'run-taken', 'shard-taken')
+      )
         throw error
       await restore.watch?.check(await world.survey(['contents']), world, signal)
       if (countTopics() === planned) throw error

@@ -74,7 +74,7 @@ export class WorkerShardMonitor {
     }))
   }
 
-  update(now: Survey, { claims }: ShardedLoad, at: Millis): void {
+  update(now: Survey, { claims, pause }: ShardedLoad, at: Millis): void {
     this.#workers = this.#workers.map((worker) => {
       const claimCount = claims.get(worker.shard)?.last ?? 0
       // A shard with unreadable offsets counts neither as loaded nor as stalled.
@@ -88,7 +88,8 @@ export class WorkerShardMonitor {
         }
 
       const remaining = sumUnloadedRecords(now, worker.plans)
-      const progressedAt = remaining < worker.remaining || claimCount > worker.claimCount ? at : worker.progressedAt
+      const isIdle = remaining >= worker.remaining && claimCount <= worker.claimCount && pause?.isOn !== true
+      const progressedAt = isIdle ? worker.progressedAt : at
       return { ...worker, claimCount, remaining, unreadable: null, progressedAt }
     })
   }

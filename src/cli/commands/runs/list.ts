@@ -31,6 +31,7 @@ const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines, shared } = summary
   if (summary.abandoned !== undefined)
     return ['abandoned', ...(finished ? listRunCaveats(lines, finished) : [])].join(', ')
+  if (summary.supersededBy !== undefined) return 'superseded'
   if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'
   const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
   return isResumable(summary) ? `${text}, can be resumed` : text

@@ -11,7 +11,7 @@ afterAll(released.remove)
 
 it('reads the time, scope and outcome of the backup drills that kdr 0.5.0 saved', async () => {
   const store = openDirectoryStore({ path: join(released.folder, 'store') })
-  const drills = await listStoredBackupDrills(store, 'jn5exak496R2PI3QEDmn1w', NO_ABORT)
+  const drills = await listStoredBackupDrills(store, { cluster: 'prod', clusterId: 'jn5exak496R2PI3QEDmn1w' }, NO_ABORT)
   expect(drills.toSorted((a, b) => a.at - b.at)).toMatchObject([
     { at: Date.parse('2026-12-31T00:24:08Z'), hasAllTopics: false, hasPassed: true },
     { at: Date.parse('2026-12-31T00:25:26Z'), hasAllTopics: true, hasPassed: true },

@@ -58,7 +58,7 @@ describe('the store of kdr protect', () => {
   })
 
   it('has a passed drill of all topics', async () => {
-    expect(await listStoredBackupDrills(store, CLUSTER_ID, NO_ABORT)).toMatchObject([
+    expect(await listStoredBackupDrills(store, { cluster: 'prod', clusterId: CLUSTER_ID }, NO_ABORT)).toMatchObject([
       { at: Date.parse('2026-12-31T07:28:43Z'), hasAllTopics: true, hasPassed: true },
     ])
   })

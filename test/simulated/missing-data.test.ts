@@ -1,5 +1,5 @@
 // What diagnose, recover and verify say about a cluster whose servers work, but whose data may be gone.
-import { renameSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it, vi } from 'vitest'
 import { days } from '../../src/units.ts'
@@ -248,3 +248,15 @@ describe('schemas that only the backup has', () => {
     expect((await run(0, RECOVER)).text).toMatch(/not compared with a backup.*Loss: not known/)
   })
 })
+
+it.each(['.tar.gz', ''])(
+  'kdr readiness shows the drill that failed after the files *%s of the only backup were lost',
+  async (suffix) => {
+    const { run, kdr, store, backup } = await stage()
+    for (const file of readdirSync(store))
+      if (file.startsWith(backup) && file.endsWith(suffix)) rmSync(join(store, file))
+    await run(23, 'drill complete-loss --backup-of prod')
+    const { checks } = JSON.parse((await kdr('readiness -o json', 'other')).out)
+    expect(checks).toContainEqual(expect.objectContaining({ id: 'backup-drill', result: 'FAIL', severity: 'high' }))
+  },
+)

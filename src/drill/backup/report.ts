@@ -1,11 +1,5 @@
-// Builds the report of a backup drill, which restores a real backup into a temporary cluster and compares the two. The
-// report is saved in the backup store. Its file name has all that `kdr readiness` needs: the cluster, the time, whether
-// all topics were covered, and the outcome.
-//
-// A drill never deletes earlier reports. They are small, and so the drill needs no permission to delete.
-import type { BackupManifest } from '../../backup/format/manifest.ts'
 import { listStoredNames, putIfAbsent } from '../../backup/small-objects.ts'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { StoredBackupDrill } from '../../judgement/readiness/check.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
@@ -33,8 +27,9 @@ export interface BackupDrillReport {
   readonly schema: 'kdr/drill-backup/1'
   readonly cluster: string
   readonly clusterId: string | null
-  readonly backup: string
-  readonly backedUpAt: string
+  /** Null in the saved result of a drill that has found no backup to open. */
+  readonly backup: string | null
+  readonly backedUpAt: string | null
   readonly finishedAt: string
   readonly kafka: string
   /** The scope is `some` if the operator has chosen topics, or if the backup has only some. */
@@ -60,7 +55,10 @@ export const chooseBackupDrillExit = (problems: readonly BackupDrillProblem[]): 
 
 /** Builds the report. A drill that has compared no record fails, even if it found no problem. */
 export const buildBackupDrillReport = (
-  subject: Pick<BackupDrillReport, 'cluster' | 'kafka'> & { readonly backup: BackupManifest; readonly at: Instant },
+  subject: Pick<BackupDrillReport, 'cluster' | 'kafka'> & {
+    readonly backup: Readonly<Record<'cluster_id' | 'name' | 'date', string | null>>
+    readonly at: Instant
+  },
   { scope, topics, phases, problems: earlierProblems, comparison }: BackupDrillFindings,
 ): BackupDrillReport => {
   const { differences = [], ...counts } = comparison ?? {}
@@ -91,8 +89,9 @@ export const buildBackupDrillReport = (
   }
 }
 
-const formatNamePrefix = (clusterId: string | null): string =>
-  `drilled/backup.${(clusterId ?? 'unknown').replaceAll(/[^\w-]/g, '_')}.`
+/** A drill that could not learn the cluster's id from a backup is saved under the cluster's name. */
+const formatNamePrefix = ({ cluster, clusterId }: Pick<BackupDrillReport, 'cluster' | 'clusterId'>): string =>
+  `drilled/backup.${(clusterId ?? `named-${cluster}`).replaceAll(/[^\w-]/g, '_')}.`
 
 const NAME_END_PATTERN = /\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.(all|some)\.(passed|failed)\.json$/
 
@@ -104,7 +103,7 @@ export const storeBackupDrillReport = async (
 ): Promise<string> => {
   const time = `${report.finishedAt.slice(0, 19).replaceAll(/[-:]/g, '')}Z`
   const outcome = report.result === 'FAIL' ? 'failed' : 'passed'
-  const name = `${formatNamePrefix(report.clusterId)}${time}.${report.scope}.${outcome}.json`
+  const name = `${formatNamePrefix(report)}${time}.${report.scope}.${outcome}.json`
   await putIfAbsent(store, name, `${JSON.stringify(report, null, 2)}\n`, signal)
   return name
 }
@@ -112,7 +111,7 @@ export const storeBackupDrillReport = async (
 /** Lists the stored results for the backups of this cluster. Throws the store's errors. */
 export const listStoredBackupDrills = async (
   store: BackupStoreReader,
-  clusterId: string,
+  { cluster, clusterId }: Pick<BackupDrillReport, 'cluster' | 'clusterId'>,
   signal: AbortSignal,
 ): Promise<readonly StoredBackupDrill[]> => {
   const parse = (name: string): StoredBackupDrill | null => {
@@ -121,5 +120,8 @@ export const listStoredBackupDrills = async (
     if (Number.isNaN(at)) return null
     return { at, hasAllTopics: scope === 'all', hasPassed: outcome === 'passed', file: `${store.location}/${name}` }
   }
-  return compact((await listStoredNames(store, formatNamePrefix(clusterId), signal)).map(parse))
+  const lists = unique([clusterId, null]).map((id) =>
+    listStoredNames(store, formatNamePrefix({ cluster, clusterId: id }), signal),
+  )
+  return compact((await Promise.all(lists)).flat().map(parse))
 }

@@ -20,7 +20,7 @@ import {
  * later drill of only some topics does not make up for that failure.
  */
 const findDecisiveDrill = (drills: readonly StoredBackupDrill[], since: Instant): StoredBackupDrill | undefined => {
-  const newestFirst = drills.toSorted((a, b) => b.at - a.at)
+  const newestFirst = drills.toSorted((a, b) => b.at - a.at || Number(a.hasPassed) - Number(b.hasPassed))
   const ofAllTopics = newestFirst.find(({ hasAllTopics }) => hasAllTopics)
   return ofAllTopics?.hasPassed === false && ofAllTopics.at >= since ? ofAllTopics : newestFirst[0]
 }

@@ -210,17 +210,23 @@ const gatherRestoreFacts = async (
   return { suspendedRetention, restore }
 }
 
-/** Reads the results of `kdr drill --backup-of`, which exists only for a configured cluster with a backup. */
+/** Reads the results of `kdr drill --backup-of`, which exists only for a configured cluster. */
 const gatherBackupDrills = async (
   invocation: Invocation,
   { name, kind }: World,
   { survey: { clusterId }, backups }: Pick<ReadinessFacts, 'survey' | 'backups'>,
 ): Promise<Pick<ReadinessFacts, 'backupDrills'>> => {
-  if (kind !== 'config' || !clusterId.known || !backups.known || backups.value.last === null) return {}
+  if (kind !== 'config' || !clusterId.known || !backups.known) return {}
   const results = await readFromStore(invocation, (store) =>
-    readBackupDrillResults(invocation, { chosen: chooseBackupStore(invocation), store }, clusterId.value),
+    readBackupDrillResults(
+      invocation,
+      { chosen: chooseBackupStore(invocation), store },
+      { cluster: name, clusterId: clusterId.value },
+    ),
   )
-  return { backupDrills: { cluster: name, results } }
+  // Without a usable backup there is nothing to drill, but a drill that has failed for that reason must still show.
+  const hasFailed = results.known && results.value.some(({ hasPassed }) => !hasPassed)
+  return backups.value.last === null && !hasFailed ? {} : { backupDrills: { cluster: name, results } }
 }
 
 /** Gathers everything that the checks judge. A fact that cannot be read becomes an unknown value. */

@@ -68,11 +68,11 @@ describe('kdr drill --backup-of', () => {
     [['prod', '--keep'], 2, 'always removes it'],
     [['prod', '--simulated'], 2, 'remove --simulated'],
     [['prod', '--topic', 'ordrs'], 2, 'no topic to restore that matches ordrs'],
-    [['prod', '--store', 'of-staging'], 23, 'is a backup of staging, not of prod'],
-    [['secret'], 22, 'key'],
+    [['prod', '--backup', 'ful'], 23, 'there is no backup ful'],
   ])('refuses the arguments %j before it starts a temporary cluster', async (flags, code, words) => {
     expect(flattenOutput(expectExit(await drill(...flags), code))).toContain(words)
     expect(existsSync(join(kdr.home, 'state', 'kdr', 'labs'))).toBe(false)
+    expect(existsSync(join(kdr.home, 'shared', 'drilled'))).toBe(false)
   })
 
   it('refuses --topic without --backup-of, where it would be ignored', async () => {
@@ -92,6 +92,20 @@ describe('kdr drill --backup-of', () => {
     expect(JSON.parse(out)).toMatchObject({ result: 'FAIL', compared: null, problems: [{ kind: 'damaged' }] })
     expect(readdirSync(join(store, 'drilled'))).toEqual([expect.stringMatching(/^backup\.prod-id\..*failed\.json$/)])
   })
+
+  const listResults = (store: string) => readdirSync(join(kdr.home, store, 'drilled'))
+
+  it.each([
+    ['secret', 'encrypted', 22, 'key', 'secret-id'],
+    ['prod', 'of-staging', 23, 'is a backup of staging, not of prod', 'named-prod'],
+  ])(
+    'records a failed drill of %s in the store %s, without a temporary cluster',
+    async (cluster, store, code, words, id) => {
+      expect(flattenOutput(expectExit(await drill(cluster, '--store', store), code))).toContain(words)
+      expect(listResults(store)).toEqual([expect.stringMatching(`^backup.${id}.*all.failed.json$`)])
+      expect(existsSync(join(kdr.home, 'state', 'kdr', 'labs'))).toBe(false)
+    },
+  )
 
   it('offers the names of configured clusters in shell completion', async () => {
     const { out } = await kdr(['completion', 'words', '--', 'drill', 'complete-loss', '--backup-of', 'p'])

@@ -54,7 +54,7 @@ describe('the backup-drill check of kdr readiness', () => {
     for (const report of reports) await storeBackupDrillReport(store, report, NO_ABORT)
     expect(await listStoredDrills(store, NO_ABORT)).toEqual([])
 
-    const results = asKnown(await listStoredBackupDrills(store, 'ours', NO_ABORT))
+    const results = asKnown(await listStoredBackupDrills(store, { cluster: 'prod', clusterId: 'ours' }, NO_ABORT))
     const judged = checkReadiness(makeReadyFacts({ backupDrills: { cluster: 'prod', results } }), [])
     const found = judged.find(({ id }) => id === 'backup-drill')
     return found?.result === 'FAIL' ? found.severity : found?.result

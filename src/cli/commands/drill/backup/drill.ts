@@ -18,7 +18,6 @@ import { sumBy } from '../../../../collections.ts'
 import { estimateLabBytes, requireLabSpace } from '../../../../drill/backup/disk-space.ts'
 import {
   type BackupDrillFindings,
-  type BackupDrillProblem,
   buildBackupDrillReport,
   chooseBackupDrillExit,
 } from '../../../../drill/backup/report.ts'
@@ -39,6 +38,7 @@ import { openLocalState } from '../../../wiring/world.ts'
 import { createLabProgressPrinter, DEFAULT_DRILL_KAFKA_VERSION } from '../cluster.ts'
 import { writeDrillJunit } from '../junit.ts'
 import { type ConfiguredClusters, chooseDrillBackup, readConfiguredClusters, requireOwnBackup } from './choose.ts'
+import { saveAsFailedDrill, toUnopenedFindings } from './failures.ts'
 import type { BackupDrillInvocation } from './flags.ts'
 import { describeRealRecords, formatBackupDrillReport, openRestoreProgress } from './output.ts'
 import { saveBackupDrillResult } from './results.ts'
@@ -171,16 +171,6 @@ const drillInLab = async (
   return { ...findings, ...compared }
 }
 
-/**
- * Turns the error of a damaged backup into a result of the drill, so that kdr readiness learns of it. Rethrows any
- * other error, which ends the drill without a result.
- */
-const toDamageFindings = ({ options }: BackupDrillInvocation, error: unknown): BackupDrillFindings => {
-  if (!(error instanceof KdrError) || error.exit !== 'corrupt') throw error
-  const problems: BackupDrillProblem[] = [{ kind: 'damaged', what: error.message }]
-  return { scope: options.topic === undefined ? 'all' : 'some', topics: null, phases: [], comparison: null, problems }
-}
-
 /** Runs the drill for the backup of this configured cluster, then saves and prints its result. */
 export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster: string): Promise<ExitName> => {
   const { terminal, interruption, options, env } = invocation
@@ -189,14 +179,23 @@ export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster:
   refineSelection(terminal, { cluster: { name: cluster } })
   const chosen = chooseBackupStore(withClusterName(invocation, cluster))
 
+  const attempt = { invocation, clusters, chosen }
+  let isStoreOpen = false
   return withStore(chosen, async (store) => {
-    const { backup, problems } = await chooseDrillBackup(store, clusters, options.backup, interruption.signal)
+    isStoreOpen = true
+    const { backup, problems } = await chooseDrillBackup(store, clusters, options.backup, interruption.signal).catch(
+      saveAsFailedDrill({ ...attempt, store }),
+    )
     printProgress(invocation, `opening ${backup.name} in ${store.location}`)
 
-    const source = await createArchiveSource(chosen, store)
+    const saveFailure = saveAsFailedDrill({ ...attempt, store, backup })
+    const judgeUnopened = (error: unknown) =>
+      error instanceof KdrError && error.exit === 'corrupt'
+        ? toUnopenedFindings(invocation, { kind: 'damaged', what: error.message })
+        : saveFailure(error)
+    const source = await createArchiveSource(chosen, store).catch(saveFailure)
     const findings = await openDrillBackup(invocation, source, clusters, backup)
-      .then((opened) => drillInLab(invocation, cluster, opened))
-      .catch((error: unknown) => toDamageFindings(invocation, error))
+      .then((opened) => drillInLab(invocation, cluster, opened), judgeUnopened)
       .finally(() => source.release(abortAfter(RELEASE_TIMEOUT_MS)).catch(() => {}))
 
     const at = (await openLocalState(env)).clock.now()
@@ -214,5 +213,5 @@ export const runBackupDrill = async (invocation: BackupDrillInvocation, cluster:
       problems: report.problems.map(({ what }) => what),
     })
     return chooseBackupDrillExit(report.problems)
-  })
+  }).catch((error: unknown) => (isStoreOpen ? Promise.reject(error) : saveAsFailedDrill(attempt)(error)))
 }

@@ -53,7 +53,7 @@ export const formatBackupDrillReport = (
   const { compared, topics, problems } = report
   const scope = report.scope === 'all' ? 'the whole backup' : 'not the whole cluster'
   const values = compact<readonly [string, string]>([
-    ['Backup', `${report.backup}, taken ${formatUtcTime(report.backedUpAt)}`],
+    report.backedUpAt !== null && ['Backup', `${report.backup}, taken ${formatUtcTime(report.backedUpAt)}`],
     topics !== null && ['Topics', `${topics} (${scope}), without their settings and ACLs`],
     ['Records', compared === null ? 'not compared' : `${formatThousands(compared.records)} match the backup`],
     compared !== null && ['Offsets', describeOffsets(compared)],

@@ -29,7 +29,7 @@ const toLocalStore = ({ env }: Invocation, chosen: ChosenStore): ChosenStore => 
  */
 export const saveBackupDrillResult = async (
   invocation: Invocation,
-  { chosen, store }: { readonly chosen: ChosenStore; readonly store: BackupStore },
+  { chosen, store }: { readonly chosen: ChosenStore; readonly store?: BackupStore },
   report: BackupDrillReport,
 ): Promise<string | null> => {
   const { terminal, interruption } = invocation
@@ -42,6 +42,7 @@ export const saveBackupDrillResult = async (
     return saveIn(local).finally(() => local.close())
   }
 
+  if (store === undefined) return saveLocally().catch(onKdrError(signal, () => null))
   return saveIn(store).catch(
     onKdrError(signal, async (error) => {
       const saved = await saveLocally().catch(onKdrError(signal, () => null))
@@ -56,9 +57,9 @@ export const saveBackupDrillResult = async (
 export const readBackupDrillResults = async (
   invocation: Invocation,
   { chosen, store }: { readonly chosen: ChosenStore; readonly store: BackupStoreReader },
-  clusterId: string,
+  cluster: Pick<BackupDrillReport, 'cluster' | 'clusterId'>,
 ): Promise<readonly StoredBackupDrill[]> => {
-  const list = (source: BackupStoreReader) => listStoredBackupDrills(source, clusterId, invocation.interruption.signal)
+  const list = (source: BackupStoreReader) => listStoredBackupDrills(source, cluster, invocation.interruption.signal)
   const local = toLocalStore(invocation, chosen)
   return [...(await list(store)), ...(existsSync(local.where) ? await withStore(local, list) : [])]
 }

@@ -4,6 +4,7 @@
 import type { AclBinding, ClientQuota, RunningGroup } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { PartitionRow } from '../model/partitions.ts'
+import type { QuotaChange } from '../model/quotas.ts'
 import { type Instant, MIB, type Millis } from '../units.ts'
 import type { ConfigValues, MetadataView, TopicPartition } from './kafka.ts'
 
@@ -193,6 +194,8 @@ export interface NewTopic {
 
 /** What a restore reads in addition: who uses the cluster, and whether kdr has the permissions. */
 export interface KafkaRestoreReader extends KafkaBackupReader {
+  /** The `principal` of `authorizedOperations`. It needs no broker. */
+  principal(): Promise<string | null>
   /** The groups with members that this principal may list. Throws `groups-incomplete` if a broker does not answer. */
   runningGroups(signal: AbortSignal): Promise<readonly RunningGroup[]>
   /**
@@ -264,7 +267,7 @@ export interface KafkaRestoreWriter {
   createAcls(bindings: readonly AclBinding[], signal: AbortSignal): Promise<void>
   /** Deletes exactly these ACLs. One that does not exist is no error. */
   deleteAcls(bindings: readonly AclBinding[], signal: AbortSignal): Promise<void>
-  alterQuotas(quotas: readonly ClientQuota[], signal: AbortSignal): Promise<void>
+  alterQuotas(quotas: readonly QuotaChange[], signal: AbortSignal): Promise<void>
   /** Creates the user, or changes the password. */
   setScramUser(login: NewScramCredential, signal: AbortSignal): Promise<void>
   /** Kafka accepts this only while the group has no running consumers (otherwise `kafka-unknown-member-id`). */

@@ -31,9 +31,10 @@ import { noteFinishedRestore } from '../steps/restore/note-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
 import { findRestoreOutage } from '../steps/restore/outage.ts'
-import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../steps/restore/permissions.ts'
+import { checkRestorePermissions, restoreAcls } from '../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { listPlannedTopics } from '../steps/restore/plan-views.ts'
+import { restoreQuotas } from '../steps/restore/quotas.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
 import { forEachFirstStage, planStages } from '../steps/restore/stages.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
@@ -64,6 +65,7 @@ export const RESTORE_STEPS = [
   step('restore-groups', 'Restore topic settings and consumer groups', FINISH, (t) => [
     t.restoreTopicSettings,
     t.restoreGroupOffsets,
+    t.restoreOwnQuotas,
     t.handBackToOperator,
   ]),
   step('verify', 'Verify the restore', VERIFY, (t) => [t.verify, t.checkSchemas, t.openTopics, t.report]),
@@ -132,6 +134,7 @@ const wireRestore = (
   const order = decideRestoreOrder(restore, null)
   const stages = planStages(guarded, { order, clients })
   const { main } = stages
+  const quotas = restoreQuotas(guarded)
 
   // The main stage has no verification of its own. The final verification covers it, and then all planned topics count
   // as verified.
@@ -155,7 +158,7 @@ const wireRestore = (
       createTopicsWithoutRecords(guarded),
       noteTopicIds(restore),
     ],
-    restoreAclsAndQuotas: [restoreAcls(guarded), restoreQuotas(guarded), restoreClientSettings(guarded)],
+    restoreAclsAndQuotas: [restoreAcls(guarded), ...quotas.beforeLoad, restoreClientSettings(guarded)],
 
     restoreFirstTopics: forEachFirstStage(stages, (stage) => [
       enterLoadMode(stage),
@@ -174,6 +177,7 @@ const wireRestore = (
 
     restoreTopicSettings: restoreTopicConfigs(main),
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
+    restoreOwnQuotas: quotas.afterLoad,
     handBackToOperator: manageTopics(restore),
 
     verify: [

@@ -38,6 +38,7 @@ import { listRunningGroups } from './admin/running-groups.ts'
 import {
   alterClientQuotas,
   changeAclBindings,
+  inferPrincipal,
   listAclBindings,
   listClientQuotas,
   listDelegationTokens,
@@ -157,6 +158,7 @@ export const openKafka = (
     delegationTokens: (signal) => listDelegationTokens(cluster, signal),
     features: (signal) => readFeatures(cluster, signal),
     groupNames: (signal) => listGroupIds(cluster, signal),
+    principal: async () => inferPrincipal(settings),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
     validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),
     fetchRaw: (at, offset, options, signal) => fetcher.fetch(at, offset, options, signal),

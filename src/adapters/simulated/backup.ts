@@ -406,6 +406,7 @@ export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortCont
     callBroker('backup.delegationTokens', signal, () => known(cluster.delegationTokens, 'DescribeDelegationToken')),
   features: (signal) => callBroker('backup.features', signal, () => known(cluster.features, 'ApiVersions')),
   groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
+  principal: async () => listSimPermissions(cluster.security, [], [], 'the login').principal,
   authorizedOperations: (names, groups, signal) =>
     callBroker('backup.permits', signal, ({ address }) =>
       listSimPermissions(cluster.security, names, groups, `Metadata from ${address}`),

@@ -3,6 +3,7 @@
 import { KdrError } from '../../errors.ts'
 import { type AclBinding, type ClientQuota, toAclKey } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
+import type { QuotaChange } from '../../model/quotas.ts'
 import type { ProducerState } from '../../ports/kafka.ts'
 import type {
   AuthorizedOperations,
@@ -55,7 +56,7 @@ interface SimGroup {
   readonly offsets: Map<string, GroupOffset>
 }
 
-const toQuotaKey = ({ entity }: ClientQuota): string =>
+const toQuotaKey = ({ entity }: QuotaChange): string =>
   entity
     .map(({ type, name }) => JSON.stringify([type, name]))
     .sort()
@@ -67,10 +68,14 @@ export const addSimAcls = (acls: Map<string, AclBinding>, bindings: readonly Acl
 }
 
 /** Sets quotas. Other keys of the same entity keep their values. */
-export const addSimQuotas = (quotas: Map<string, ClientQuota>, added: readonly ClientQuota[]): void => {
+export const addSimQuotas = (quotas: Map<string, ClientQuota>, added: readonly QuotaChange[]): void => {
   for (const quota of added) {
     const key = toQuotaKey(quota)
-    quotas.set(key, { entity: quota.entity, values: { ...quotas.get(key)?.values, ...quota.values } })
+    const limits = Object.entries({ ...quotas.get(key)?.values, ...quota.values }).filter(
+      (limit): limit is [string, number] => limit[1] !== null,
+    )
+    if (limits.length === 0) quotas.delete(key)
+    else quotas.set(key, { entity: quota.entity, values: Object.fromEntries(limits) })
   }
 }
 

@@ -31,6 +31,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model/kafka-tools.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
+import { KDR_CLIENT_ID } from '../../model/quotas.ts'
 import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
@@ -355,7 +356,7 @@ export const composeWorld = async (
     openKafka({
       bootstrap,
       capabilities,
-      clientId: 'kdr',
+      clientId: KDR_CLIENT_ID,
       listener,
       get tls() {
         return getTls()

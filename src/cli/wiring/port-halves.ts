@@ -82,6 +82,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'quotas',
     'scramUsers',
     'authorizedOperations',
+    'principal',
   ]),
   ...pick(kafka, [
     'shareGroupOffsets',

@@ -14,6 +14,7 @@ import {
   type LeftKind,
   type TemporaryChange,
 } from '../../model/left-changes.ts'
+import { buildQuotaArgs } from '../../model/quotas.ts'
 import type { Survey } from '../../model/survey.ts'
 import { describeOpenedNames } from '../../model/verdict.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
@@ -148,22 +149,9 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
       }
     },
     'postponed-quotas': ({ items }, { names, commands }) => ({
-      what: `the quotas of ${names} are not set, because they would throttle the load`,
+      what: `quotas that would throttle the load are not set: ${names}`,
       undo: 'To set them',
-      commands: items.map(({ quota: { entity, values } }) =>
-        commands.kafka('kafka-configs', [
-          '--alter',
-          ...entity.flatMap(({ type, name }) => [
-            '--entity-type',
-            type === 'client-id' ? 'clients' : `${type}s`,
-            ...(name === null ? ['--entity-default'] : ['--entity-name', name]),
-          ]),
-          '--add-config',
-          Object.entries(values)
-            .map(([key, value]) => `${key}=${value}`)
-            .join(','),
-        ]),
-      ),
+      commands: items.map(({ quota }) => commands.kafka('kafka-configs', buildQuotaArgs(quota, 'set'))),
     }),
     throttles: ({ items }, { commands }) => ({
       what: `replication is throttled on ${joinTruncated(

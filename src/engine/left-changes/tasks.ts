@@ -5,6 +5,7 @@
 import { type ClientQuota, showsLoadMarker } from '../../model/contents.ts'
 import type { LeftItem, LeftKind, TemporaryChange } from '../../model/left-changes.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { describeQuota } from '../../model/quotas.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 
 type Side = TemporaryChange['side']
@@ -275,11 +276,13 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       ledger.add(
         'postponed-quotas',
         quotas.map((quota) => ({
-          name: quota.entity.map(({ type, name }) => `${type} ${name ?? '(default)'}`).join(' with '),
+          name: describeQuota(quota),
           quota,
         })),
       ),
   },
+  // It removes only quotas that `plan-quotas` has listed.
+  'lift-own-quotas': {},
   'restore-own-quotas': { done: (ledger) => ledger.remove('postponed-quotas', 'all') },
   'delete-topics': { begun: addTopics('deleted-topics') },
   'create-topics': { begun: enterLoadMode, done: removeTopics('deleted-topics') },

@@ -73,8 +73,9 @@ import {
   resetEarlyGroups,
 } from '../../steps/restore/opening.ts'
 import { decideRestoreOrder, fenceUnrestoredTopics } from '../../steps/restore/order.ts'
-import { checkRestorePermissions, restoreAcls, restoreQuotas } from '../../steps/restore/permissions.ts'
+import { checkRestorePermissions, restoreAcls } from '../../steps/restore/permissions.ts'
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
+import { restoreQuotas } from '../../steps/restore/quotas.ts'
 import { replaceWrittenTopics, saveWrittenTopics } from '../../steps/restore/replace-written.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
 import type { WatchedStage } from '../../steps/restore/stage.ts'
@@ -212,6 +213,7 @@ const wireRestore = (
   const topicOrder = decideRestoreOrder(restore, fenceInputs)
   const stages = planWatchedStages(guarded, { order: topicOrder, clients }, fenceInputs)
   const { main, result } = stages
+  const quotas = restoreQuotas(restore)
   const restoreNote = noteFinishedRestore(result, openStore)
 
   const openStage = (stage: WatchedStage) => [
@@ -280,7 +282,7 @@ const wireRestore = (
       restoreScramUsers(restore, passwordOf),
       createTopicsWithoutRecords(restore),
       restoreAcls(restore),
-      restoreQuotas(restore),
+      ...quotas.beforeLoad,
       restoreBrokerSettings(restore),
       restoreClientSettings(restore),
       compareFeatureLevels(restore),
@@ -313,6 +315,7 @@ const wireRestore = (
       requireTopicsOpen(stages, fenceInputs),
     ],
     finishRestore: [
+      quotas.afterLoad,
       ...manageTopics(result, { isRebuilt: true }),
       noteDeferredTopics(restore),
       waitForOperators(result),

@@ -11,6 +11,7 @@ import { inspect, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
+import { listLeftItems } from '../../model/left-changes.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -20,6 +21,7 @@ import { FIND_ABANDONED_TOPICS_ID } from '../restore/abandoned-rebuild.ts'
 import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
 import { liftLeftoverFence } from '../restore/fence.ts'
+import { setPostponedQuotas } from '../restore/quotas.ts'
 import type { AbandonedRun } from './close-run.ts'
 import type { CopySources } from './copies.ts'
 import { listDeletionTasks } from './delete-topics.ts'
@@ -200,11 +202,15 @@ export const buildTopicTasks = (
   const isChanged = hasChangedTopics(restore)
   // Before that, the cluster may not answer, and no task would have work.
   const hasBegun = restore.plan !== null || restore.fence.topics.length > 0
+  const quotas = listLeftItems(run.changes, 'postponed-quotas').map(({ quota }) => quota)
+  // Otherwise another load follows, and its restore sets them.
+  const opensTopics = choice === 'keep' || (choice === null && restore.opened.topics.length > 0)
   const tasks = compact([
     isChanged && sharing !== undefined && (shards > 1 || pods !== undefined) && stopWorkers(restore, sharing),
     isChanged &&
       choice === 'delete' && [...listDeletionTasks(restore, sources, producersStopped), resetUnloadedTopics(restore)],
     (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),
+    opensTopics && quotas.length > 0 && setPostponedQuotas(() => quotas),
     hasBegun && [...returnTopics(restore, choice), liftFence(restore, choice)],
     isChanged && reportTopics(restore, choice, sources),
   ])

@@ -25,7 +25,7 @@ import { type RestoreContext, readChosenMetadata } from './context.ts'
 import { listPlannedTopics } from './plan-views.ts'
 import { selectTopicsWithoutRecords } from './topics-without-records.ts'
 
-type HistoryWorld = ReadWorld & { readonly history?: JournalSource | undefined }
+export type HistoryWorld = ReadWorld & { readonly history?: JournalSource | undefined }
 
 /** Reads the restores of this cluster, including the current run. */
 export const listPastRestores = ({ history }: HistoryWorld, { target }: Survey): readonly PastRestore[] =>

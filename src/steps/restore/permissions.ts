@@ -214,19 +214,17 @@ const checkAllExist = (
   return { state: 'done', detail: plural(kept.length, `${noun} exists`, `${noun}s exist`) + undeclared }
 }
 
-export const restoreQuotas = (restore: RestoreContext): Step =>
-  createMissingQuotas(async (world, signal) => {
-    if (!restoresMetadata(restore)) return 'only data is restored'
-    const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world, signal)).quotas)
-    return selected.flatMap(toQuotaKeys).length === 0 ? 'the backup has no quotas to restore' : selected
-  }, restore.protection)
+export const QUOTAS_STEP_ID = 'restore-quotas'
 
-export const createMissingQuotas = (read: DesiredStateReader<ClientQuota>, protection?: WriteProtection): Step => {
+export const createMissingQuotas = (
+  read: DesiredStateReader<ClientQuota>,
+  spec: Partial<Pick<CreateMissingSpec<unknown>, 'id' | 'title' | 'protection'>> = {},
+): Step => {
   let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('quotas', {
-    id: 'restore-quotas',
-    protection,
+    id: QUOTAS_STEP_ID,
     title: 'Set the quotas',
+    ...spec,
     why: 'Quotas protect the cluster when all clients come back at once.',
     resolve: async (world) => {
       const quotas = await read(world)

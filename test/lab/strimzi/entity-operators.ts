@@ -143,7 +143,6 @@ type DeclaredUser = LabObject<{
 
 const QUOTA_ENTITY = structs({ type: str, name: strOrNull })
 
-/** kdr itself never removes a quota, so its own message cannot. */
 const RemoveClientQuotas = defineMessage({
   name: 'AlterClientQuotas',
   key: 49,

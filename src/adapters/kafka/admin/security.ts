@@ -7,6 +7,7 @@ import { ANONYMOUS_PRINCIPAL } from '../../../model/acl-advice.ts'
 import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
 import { isFenceMarker } from '../../../model/fence-acls.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
+import { formatQuotaEntity, type QuotaChange } from '../../../model/quotas.ts'
 import type {
   AclOperations,
   AuthorizedOperations,
@@ -280,17 +281,18 @@ export const changeAclBindings = async (
   }
 }
 
-const formatQuotaEntity = ({ entity }: Pick<ClientQuota, 'entity'>): string =>
-  entity.map(({ type, name }) => `${type} ${name ?? '<default>'}`).join(', ')
-
-/** Sets client quotas. Throws Kafka's error if it refuses one. */
+/** Sets or removes client quotas. Throws Kafka's error if it refuses one. */
 export const alterClientQuotas = async (
   cluster: ClusterClient,
-  quotas: readonly ClientQuota[],
+  quotas: readonly QuotaChange[],
   signal: AbortSignal,
 ): Promise<void> => {
   const controller = openControllerChannel(cluster)
-  for (const chunk of inChunks(quotas, ENTRIES_PER_REQUEST)) {
+  // Kafka refuses a request that names an entity twice.
+  const merged = Array.from(groupBy(quotas, ({ entity }) => JSON.stringify(entity)).values(), (same) =>
+    same.reduce((one, other) => ({ entity: one.entity, values: { ...one.values, ...other.values } })),
+  )
+  for (const chunk of inChunks(merged, ENTRIES_PER_REQUEST)) {
     const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, chunk, signal)
     const failed = answer.find(({ error }) => error !== 0)
     if (failed !== undefined)

@@ -1,6 +1,7 @@
 // Messages about ACLs, client quotas and SCRAM users, and DescribeCluster v0 for the principal's own permissions.
 import { KdrError } from '../../../errors.ts'
-import type { AclBinding, ClientQuota } from '../../../model/contents.ts'
+import type { AclBinding } from '../../../model/contents.ts'
+import type { QuotaChange } from '../../../model/quotas.ts'
 import {
   arrayOf,
   blob,
@@ -180,8 +181,8 @@ const QUOTA_ENTITY = structs({ type: str, name: strOrNull })
 const QUOTA_VALUES = structs({ key: str, value: f64 }).map((values) =>
   Object.fromEntries(values.map(({ key, value }) => [key, value])),
 )
-const QUOTA_CHANGES = structs({ key: str, value: f64, remove: fixed(bool, false) }).from(
-  (values: ClientQuota['values']) => Object.entries(values).map(([key, value]) => ({ key, value })),
+const QUOTA_CHANGES = structs({ key: str, value: f64, remove: bool }).from((values: QuotaChange['values']) =>
+  Object.entries(values).map(([key, value]) => ({ key, value: value ?? 0, remove: value === null })),
 )
 
 /** Every quota of every entity. */

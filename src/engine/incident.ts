@@ -1,5 +1,6 @@
 // An incident consists of all recoveries of one cluster until kdr sees that cluster healthy. This file finds the
 // earlier runs of an incident in their journals, and collects what all of them have found out about the loss.
+
 import {
   buildLossFinding,
   decideLoss,
@@ -10,13 +11,14 @@ import {
 } from '../model/loss.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
-import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import type { Diagnosis, Verdict } from '../model/survey.ts'
 import type { RunStore } from '../ports/run-store.ts'
 import type { IncidentLog } from '../ports/world.ts'
 import { hours, type Instant, parseInstant } from '../units.ts'
 import { type Journal, type JournalLine, readJournal } from './journal.ts'
 import { isSameTarget } from './journal-values.ts'
+import { isRunFinal, replayJournal } from './run-state.ts'
 import { isHarmlessEffect } from './step.ts'
 
 /** A run that has been idle for longer than this belongs to an earlier incident. */
@@ -122,6 +124,21 @@ export const findIncidentRuns = (
   const isRelated = (each: IncidentRun): boolean =>
     joinedByResumed.includes(each.run) || listJoinedRuns(each).some((run) => run === resumed)
   return recoveries.filter((each, at) => each.run !== resumed && (at > lastClosed || isRelated(each)))
+}
+
+/**
+ * Selects the runs whose loss a repair of servers includes. If a rebuild has deployed a new cluster and waits for its
+ * resume, that rebuild reports the loss of the old cluster, and the repair only that of the new one.
+ */
+export const omitWaitingRebuild = (runs: readonly IncidentRun[]): readonly IncidentRun[] => {
+  const at = runs.findLastIndex(({ run, lines }) => {
+    const state = isRunOfScenario(run, 'complete-loss') ? replayJournal(lines) : null
+    return state?.passed.has('apply-deployment') && (state.finished === null || !isRunFinal(state.finished))
+  })
+  const later = runs.slice(at + 1)
+  return later.some(({ run }) => isRunOfScenario(run, ABANDON_RUNBOOK_ID) || isRunOfScenario(run, 'complete-loss'))
+    ? runs
+    : later
 }
 
 /** Collects the findings about an incident's loss, oldest first. A step that runs again replaces its own finding. */

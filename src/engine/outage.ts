@@ -5,7 +5,7 @@
 // file takes surveys of its own. It takes none while the task makes progress, or while kdr waits for the operator.
 import { spellCommands } from '../model/advice.ts'
 import { isAnyNodeDown } from '../model/missed-answers.ts'
-import { raceAbort } from '../ports/async.ts'
+import { createSharedSignal, raceAbort } from '../ports/async.ts'
 import type { ProgressUpdate, ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
@@ -96,7 +96,7 @@ const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step =>
   return {
     ...watched,
     act: (world, target, signal) =>
-      work(world, (each) => watched.act(each, target, AbortSignal.any([signal, outage.signal]))),
+      work(world, (each) => watched.act(each, target, createSharedSignal(signal, outage.signal))),
   }
 }
 
@@ -111,6 +111,8 @@ export const watchForOutage = (context: RunContext, interpreter: StepInterpreter
   step: async (step, key) => {
     if (!expectsRunningNodes(context) || getOwnStep(step) !== undefined) return interpreter.step(step, key)
     const ended = new AbortController()
-    return interpreter.step(watchTask(context, step, ended.signal), key).finally(() => ended.abort())
+    return interpreter
+      .step(watchTask(context, step, createSharedSignal(ended.signal)), key)
+      .finally(() => ended.abort())
   },
 })

@@ -30,7 +30,7 @@ import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
-import { findIncidentRuns, type IncidentRun } from './incident.ts'
+import { findIncidentRuns, type IncidentRun, omitWaitingRebuild } from './incident.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
 import {
@@ -337,7 +337,16 @@ const runLocked = async (
 ): Promise<RunResult> => {
   // Use this machine's names for the cluster. A colleague who began the run may have had other names for it.
   const past = { ...loadRunState(folder), ...pick(target, ['cluster', 'identity']), location: target.location }
-  const context = new RunContext(deps, folder, journal, lock, past, parts, earlier)
+  const isRepair = deps.scenario.restoresData === false
+  const context = new RunContext(
+    deps,
+    folder,
+    journal,
+    lock,
+    past,
+    parts,
+    isRepair ? omitWaitingRebuild(earlier ?? []) : earlier,
+  )
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   // At a terminal, each question comes with the list of the remaining changes. A run without a terminal needs that list
   // only if it stops at a loss that no flag approves. kdr then names the later losses too, so that the operator can add

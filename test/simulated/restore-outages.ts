@@ -87,11 +87,12 @@ export const checkOutage = async (commandLine: CommandLine, given: OutageCase): 
   if (last.code !== 0) {
     if (follow === 'resume') last = await type('runs resume')
     expect(readNext(last), story).toMatch(/^recover (single-broker|multi-broker|zookeeper|quorum)/)
-    if (follow === 'recover') await type('recover')
+    if (follow === 'recover') expect((await type('recover')).code, story).toBe(0)
     for (let commands = 0, next = ''; follow !== 'recover' && !next.startsWith('runs resume'); commands += 1) {
       next = readNext(follow === 'diagnose' ? await type('diagnose') : last)
       expect(next, story).toMatch(commands < 2 ? /^(recover|runs resume)/ : /^runs resume/)
       last = await type(next)
+      expect(last.code, story).toBe(0)
     }
     const diagnosis = JSON.parse((await commandLine.kdr('diagnose -o json')).out)
     expect(diagnosis, story).toMatchObject({ verdict: 'healthy', left: [], run: null })

@@ -56,6 +56,7 @@ export interface HandoverRequest {
   readonly unreadable: string | null
   /** The command that resumes the run, or null if it cannot be resumed. */
   readonly resumable: string | null
+  readonly isAbandoned?: boolean
   /** The current diagnosis, or a text that says why kdr could not take a survey. */
   readonly now: HandoverDiagnosis | string
   readonly left?: readonly DescribedChange<string>[]
@@ -175,7 +176,7 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return compact([
     isWorking(request) && 'do not start another recovery of this cluster',
-    open !== undefined && !isWorking(request) && describeOpenIntent(request.lines, open),
+    open !== undefined && !isWorking(request) && !request.isAbandoned && describeOpenIntent(request.lines, open),
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
   ])
 }
@@ -183,6 +184,7 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
 const getHandoverState = (request: HandoverRequest): Handover['state'] => {
   if (request.unreadable !== null) return 'unreadable'
   if (isWorking(request)) return 'working'
+  if (request.isAbandoned) return 'finished'
   return request.finished !== null && hasReachedEnd(request.finished) ? 'finished' : 'unfinished'
 }
 
@@ -217,7 +219,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     cluster: started?.cluster ?? null,
     state,
     outcome: unreadable === null ? (finished?.outcome ?? null) : null,
-    result: describeResult(request, state),
+    result: request.isAbandoned ? 'abandoned' : describeResult(request, state),
     at,
     startedAt: started?.at ?? null,
     elapsedSeconds: started === undefined ? null : computeElapsedSeconds(request, started),
@@ -226,7 +228,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     now: compact([current, lastSampleText]),
     left: request.left ?? [],
-    underWay: describeCurrentWork(request),
+    underWay: request.isAbandoned ? null : describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),
     lock: typeof lock === 'string' ? null : lock,

@@ -11,7 +11,7 @@ import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
-import { isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import type { RunFolder, RunStore, SharedRunInfo } from '../ports/run-store.ts'
 import { hours, parseInstant } from '../units.ts'
@@ -61,7 +61,8 @@ const findRunEnd = (
   const end = readRunEnd(last, lines)
   const withHint = (hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
   // The commands of the left changes would resume or abandon the run. The diagnosis has the present list.
-  const { left: _, ...verdict } = end.verdict
+  const { left: _, followUps, ...rest } = end.verdict
+  const verdict = { ...rest, ...(followUps && { followUps: followUps.filter(({ kind }) => kind !== 'lift-fence') }) }
   if (insteadOfResume !== null) return { ...withHint(insteadOfResume), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
@@ -191,8 +192,11 @@ export const findLatestResumableRun = (
   flagValues: readonly string[] = [],
 ): RunSummary => {
   const runs = listReportableRuns(store, cluster)
-  // A run that has changed nothing counts only while it is the latest.
-  const open = [...runs.filter(isResumable), ...runs.slice(0, 1).filter(acceptsResume)]
+  // A run that has changed nothing counts only while it is the latest. A refused abandon does not hide its run.
+  const latest = runs.filter(
+    ({ run, finished }) => !isRunOfScenario(run, ABANDON_RUNBOOK_ID) || finished?.outcome !== 'refused',
+  )
+  const open = [...runs.filter(isResumable), ...latest.slice(0, 1).filter(acceptsResume)]
   const found = open.find(({ started }) => flagValues.every((each) => started?.clusterFlags?.includes(each))) ?? open[0]
   if (found !== undefined) return found
   const where = cluster === undefined ? '' : ` on ${cluster}`

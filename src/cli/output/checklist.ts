@@ -319,9 +319,10 @@ export class Checklist {
     const { style, columns, verbose } = this.#options
     const isDryRun = event.mode === 'dry-run'
     const objectives = formatRunObjectives(event, verbose)
+    const withObjectives = isDryRun ? `Targets: ${objectives}` : `Run ${event.run} (${objectives})`
     const lines = [
       style.bold(`${event.title} on ${event.cluster}${isDryRun ? ' (dry run: nothing is changed)' : ''}`),
-      isDryRun ? `Targets: ${objectives}` : `Run ${event.run} (${objectives})`,
+      ...compact([event.rtoTargetSeconds > 0 ? withObjectives : !isDryRun && `Run ${event.run}`]),
     ]
     return [...lines.flatMap((line) => wrapText(line, columns(), '', '  ')), ...this.#formatLocations(event)]
   }

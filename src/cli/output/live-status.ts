@@ -39,7 +39,7 @@ export class LiveStatus {
   #phase = ''
   /** What the run is doing, or null if it has not begun or has ended. */
   #activity: { title: string; detail: string; since: Instant; endsAt: Instant | null } | null = null
-  #rtoEndsAt: Instant = 0
+  #rtoEndsAt: Instant | null = null
   /** Whether the recovery has been verified. The line then hides the RTO, until the run changes something again. */
   #isProved = false
 
@@ -58,7 +58,7 @@ export class LiveStatus {
     }
     switch (event.type) {
       case 'run.started':
-        this.#rtoEndsAt = Date.parse(event.at) + seconds(event.rtoTargetSeconds)
+        this.#rtoEndsAt = event.rtoTargetSeconds > 0 ? Date.parse(event.at) + seconds(event.rtoTargetSeconds) : null
         this.#phase = event.title
         begin(this.#phase, LOOKING)
         break
@@ -113,7 +113,7 @@ export class LiveStatus {
 
   #formatTimeLeft(now: Instant, endsAt: Instant | null): string | null {
     if (endsAt !== null && endsAt - now >= seconds(1)) return `about ${formatRoughDuration(endsAt - now)} left`
-    if (this.#isProved) return null
+    if (this.#isProved || this.#rtoEndsAt === null) return null
     const left = this.#rtoEndsAt - now
     if (left < 0) return 'target missed'
     // Round down to whole minutes, except in the last minute.

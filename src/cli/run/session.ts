@@ -193,7 +193,8 @@ export const openRunSession = async (
       terminal.json(report.json({ ...toRunResultJson(result, started), ...assumedFailure }))
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
-      const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
+      const calls =
+        notifier === null || !started?.rtoTargetSeconds ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
       const ending = quotedErrors.shortenEnding(finishedEvent)
       printLines(terminal, ['', ...formatRunEnding(ending, started, terminal, { withNext: !invocation.deferNext })])

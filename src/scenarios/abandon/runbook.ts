@@ -12,6 +12,7 @@ import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { SurveyAspect } from '../../model/survey.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
+import { readAbandonedRestore } from '../../steps/abandon/restore.ts'
 import type { ScenarioSources } from '../scenario.ts'
 import { type AbandonTasks, wireAbandon } from './tasks.ts'
 
@@ -32,11 +33,16 @@ const listUndoAspects = ({ lines, changes }: AbandonedRun): readonly SurveyAspec
   return listLeftItems(changes, 'stopped-nodes').length > 0 ? ['registry', 'schemas'] : []
 }
 
-const adviseNext = ({ lines, changes }: AbandonedRun, { topics }: AbandonOptions): Message => {
-  const move = changes.find((each) => each.move)?.move
+const adviseNext = (run: AbandonedRun, { topics }: AbandonOptions): Message => {
+  const move = run.changes.find((each) => each.move)?.move
   if (move !== undefined) return advise`choose a side. To finish the move: ${formatMoveCommand(move.kind, move.pair)}`
-  const restore = readRestoreRun(lines)
-  const startsAgain = restore?.kind === 'complete-loss' && !restore.isRestored && topics !== 'keep'
+  const restore = readAbandonedRestore(run)
+  const startsAgain =
+    restore?.kind === 'complete-loss' &&
+    !restore.isRestored &&
+    restore.takenOver.size === 0 &&
+    run.changes.length > 0 &&
+    topics !== 'keep'
   return startsAgain ? kdr('recover', 'complete-loss') : kdr('diagnose')
 }
 

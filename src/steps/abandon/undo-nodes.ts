@@ -19,7 +19,7 @@ import {
 } from '../../judgement/guards/start-stop.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
+import { isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { explainUnread, hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
@@ -164,7 +164,7 @@ const createDeletedSets = (context: UndoContext): readonly RunbookPart[] => {
     const listCutOffSets = () => sets.filter(({ name }) => name === item)
     return undoIfSafe(
       context,
-      { kind: 'deleted-sets', item, action: `create StatefulSet ${item}` },
+      { kind: 'deleted-sets', item, action: 'create StatefulSet' },
       { ...step, resolve: (world) => step.resolve({ ...world, folder: context.run.folder, listCutOffSets }) },
     )
   })
@@ -172,9 +172,15 @@ const createDeletedSets = (context: UndoContext): readonly RunbookPart[] => {
 
 const restorePodOrder = (context: UndoContext, disks: ReplicaDisks): readonly Step[] => {
   const names = listLeftItems(context.changes, 'parallel-sets').map(({ name }) => name)
+  // With OrderedReady, a pod that the run has just asked for could be held back, and start later without its guards.
+  const hasCreatedPods = (now: Survey) =>
+    hasFacts(now, 'members') &&
+    !now.members.value.some(
+      (node) => names.includes(getNodeStatefulSet(node)?.name ?? '') && isWaitingFor(node, 'NotCreated'),
+    )
   // The recovery finds the sets by their brokers, whose ids kdr does not see while a set has no pods.
   const resolve = async (world: ReadWorld): Promise<StepResolution<RecreateSetsTarget>> => {
-    const now = await world.survey()
+    const now = await surveyUntil(world, hasCreatedPods, { timeout: minutes(1) })
     if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
     const pods = now.members.value.flatMap((node) => {
       const set = getNodeStatefulSet(node)
@@ -205,7 +211,7 @@ export const undoNodeChanges = (context: UndoContext): readonly RunbookPart[] =>
     ...forEachName('stopped-nodes', 'each node that the run has stopped', stopped, (item) =>
       undoIfSafe(
         context,
-        { kind: 'stopped-nodes', item, action: `start ${item}` },
+        { kind: 'stopped-nodes', item, action: 'start' },
         startRestartedNode(item, findRestartedRole(context, item), disks),
       ),
     ),

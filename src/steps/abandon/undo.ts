@@ -20,8 +20,8 @@ export interface UndoContext {
   readonly run: AbandonedRun
   /** The changes that kdr may take back. Those of a move are never among them. */
   readonly changes: readonly TemporaryChange[]
-  /** Why this process has left a change, by the `action` that would have taken it back. */
-  readonly reasons: Map<string, Message>
+  /** Why this process has left each change. */
+  readonly reasons: Map<UndoRule, Message>
 }
 
 /** Why a change must stay, or null if nothing speaks against taking it back. */
@@ -31,9 +31,15 @@ interface UndoRule {
   readonly kind: LeftKind
   /** Limits the task to one item. */
   readonly item?: string
-  /** The words after "kdr does not". */
+  /** The words after "kdr does not", without the item. */
   readonly action: string
   readonly findObstacle?: (now: Survey, world: ReadWorld) => Obstacle | Promise<Obstacle>
+}
+
+/** The rules have the same action. */
+const describeKept = (rules: readonly UndoRule[], why: Message): Message => {
+  const items = joinTruncated(rules.flatMap(({ item }) => item ?? []))
+  return advise`kdr does not ${[rules[0]?.action, items].join(' ').trim()}: ${why}`
 }
 
 /** A cluster that is scaled to 0, or not deployed, counts too. */
@@ -43,7 +49,7 @@ const isInOutage = (now: Survey): boolean =>
 
 /** Returns no task if the run has made no such change. */
 export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, step: Step): readonly Step[] => {
-  const { kind, item, action, findObstacle } = rule
+  const { kind, item, findObstacle } = rule
   const ofKind = changes.filter((each) => each.kind === kind)
   if (ofKind.length === 0 || !isWriteStep(step)) return []
 
@@ -65,15 +71,15 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
   }
 
   const resolve: Step['resolve'] = async (world) => {
-    reasons.delete(action)
+    reasons.delete(rule)
     const now = await world.survey()
     const resolution = await findTarget(world, now)
     if ('target' in resolution || 'nothing' in resolution) return resolution
     // A missed answer is worth asking again. A cluster that is down must not keep the run open.
     if ('unknown' in resolution && !resolution.isFinal && !isInOutage(now)) return { unknown: resolution.unknown }
     const why = 'blocked' in resolution ? resolution.blocked : resolution.unknown
-    reasons.set(action, why)
-    return { nothing: advise`kdr does not ${action}: ${why}` }
+    reasons.set(rule, why)
+    return { nothing: describeKept([rule], why) }
   }
   return [{ ...step, resolve, optional: true }]
 }
@@ -110,8 +116,16 @@ export const explainKeptChanges = ({ run, reasons }: UndoContext): Step =>
     budget: { expected: seconds(1) },
     brief: true,
     resolve: async ({ selection }) => {
-      const byReason = groupBy([...reasons], ([, why]) => spellCommands(why, selection))
-      const kept = [...byReason].map(([why, all]) => `kdr does not ${joinTruncated(all.map(([each]) => each))}: ${why}`)
+      const alike = groupBy([...reasons], ([{ action }, why]) => `${action} ${spellCommands(why)}`)
+      const kept = [...alike.values()].map((all) =>
+        spellCommands(
+          describeKept(
+            all.map(([rule]) => rule),
+            all[0]?.[1] ?? '',
+          ),
+          selection,
+        ),
+      )
       return kept.length === 0 ? { nothing: 'kdr holds no undo back' } : { target: { kept } }
     },
     preview: ({ kept }) => ({ sentence: kept.join('. '), commands: [kdr('runs', 'abandon', run.id)] }),

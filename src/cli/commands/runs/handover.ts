@@ -218,6 +218,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     ...summary,
     ...cluster,
     at: formatInstant(clock.now()),
+    isAbandoned: summary.abandoned !== undefined,
     unreadable: describeUnreadableRun(summary),
     doNot: unique(rules.flatMap(({ doNot }) => doNot.map(({ text }) => text))),
     ...spellCommands(

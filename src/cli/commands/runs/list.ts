@@ -2,6 +2,7 @@
 // first.
 import { describeTeamLock } from '../../../backup/runs/team-lock.ts'
 import type { ExitName } from '../../../errors.ts'
+import { ABANDON_RUNBOOK_ID } from '../../../model/run-id.ts'
 import {
   acceptsResume,
   describeUnreadableRun,
@@ -29,7 +30,8 @@ export const spec = defineCommand({
 
 const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines, shared } = summary
-  if (summary.abandoned !== undefined)
+  // An earlier attempt to abandon a run keeps its own result.
+  if (summary.abandoned !== undefined && (finished === null || summary.started?.scenario !== ABANDON_RUNBOOK_ID))
     return ['abandoned', ...(finished ? listRunCaveats(lines, finished) : [])].join(', ')
   if (summary.supersededBy !== undefined) return 'superseded'
   if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'

@@ -137,8 +137,8 @@ export const abandonAndRecover = async (incident: AbandonIncident, point: StopPo
 interface Coverage {
   /** Selects the points at which the run is stopped. */
   readonly stops: (point: StopPoint) => boolean
-  /** Selects those of them after which the abandon is killed at every line. */
-  readonly kills: (point: StopPoint) => boolean
+  /** Selects the lines at which the abandon is then killed. */
+  readonly kills: (point: StopPoint, line: number) => boolean
 }
 
 export const checkAbandonCase = async ({ open }: AbandonCase, { stops, kills }: Coverage): Promise<void> => {
@@ -153,8 +153,12 @@ export const checkAbandonCase = async ({ open }: AbandonCase, { stops, kills }: 
     expect.soft(await incident.describeEnd(), `${point.when} ${point.key}, line ${killLine}`).toEqual(expected)
     return lines
   }
+  // Most points lead to the same abandon, which shows in the length of its journal. Each is killed at its lines once.
+  const killed = new Set<number>()
   for (const point of points) {
     const lines = await check(point)
-    for (let line = 1; line <= lines && kills(point); line += 1) await check(point, line)
+    if (killed.has(lines)) continue
+    killed.add(lines)
+    for (let line = 1; line <= lines; line += 1) if (kills(point, line)) await check(point, line)
   }
 }

@@ -264,7 +264,8 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
 const postponeIfPossible = (context: RunContext, step: Step, key: string, failure: StepFailure): void => {
   const now = context.surveyMemory.last
   if (step.postpone === undefined || context.open.has(key) || failure.isSecondFailure) return
-  if (now?.target.identity !== context.past.identity) return
+  // Before its first change, a run ends at a refusal, with the exit code that says that nothing has changed.
+  if (!context.changed || now?.target.identity !== context.past.identity) return
   const { isPostponed, detail } = step.postpone(now)
   if (detail !== null) failure.message += `; ${detail}`
   if (!isPostponed) return

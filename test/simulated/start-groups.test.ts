@@ -163,7 +163,6 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
   }
 
   it.each([
-    [{ kafka2: null }, 'broker 2 is', [3, 4, 5, 6]],
     [{ kafka3: null, kafka4: null }, 'brokers 3, 4 are', [2, 5, 6]],
     [{ kafka3: null, kafka4: 'await-rejoin[5]' }, 'broker 3 is', [2, 5, 6, 4]],
   ])('go on if a guard refuses %j, and the run then ends with the refusal', async (mountAt, left, started) => {
@@ -190,6 +189,9 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
     ])
     for (const broker of [4, 5, 2, 3]) await killBrokers(simulation, [broker])
     getDisasters(simulation).damageFolder('kafka3', { topic: 'orders', partition: 0 }, 'shortened')
+    // Switching this off is the run's first change. Before one, a refusal would end the run.
+    const unclean = { 'unclean.leader.election.enable': 'true' }
+    await simulation.write.kafka.alterConfigs({ type: 'topic', name: 'orders' }, unclean, NO_ABORT)
     const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[5]' })
     expect(result.outcome, result.why).toBe('recovered')
     expect(listStarts(simulation)).toEqual(['kafka4', 'kafka5', 'kafka2', 'kafka3'])

@@ -208,7 +208,7 @@ export const createReadWorld = (
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
   incident: toRehearsalIncidentLog(deps.incident),
-  ...{ history: deps.history },
+  history: deps.history,
   folder: '.',
   stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,

@@ -15,6 +15,7 @@ import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from './platform.ts'
+import type { JournalSource } from './run-store.ts'
 import type {
   ConnectorWriter,
   ConnectReader,
@@ -116,6 +117,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   /** Lists the topics and groups that this run has opened to clients, also before a resume. */
   readonly listOpened: () => readonly Opening[]
   readonly incident: IncidentLog
+  /** Omitted in a dry run that needs no other runs. */
+  readonly history?: JournalSource | undefined
   /**
    * The operator's flags that select the cluster, such as --cluster. A step needs them if it writes a kdr command into
    * a file, an error or a finding (see `spellCommands`).

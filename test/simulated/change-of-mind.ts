@@ -10,7 +10,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import { loadRunbook, type ScenarioSources } from '../../src/scenarios/scenario.ts'
 import { topicScenario } from '../../src/scenarios/topic/index.ts'
-import { seconds } from '../../src/units.ts'
+import { days, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import {
@@ -50,7 +50,8 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
   const rights = hasAcls && {
     rights: { acls: ['TOPIC', 'GROUP'].map((type) => parseAcl(`ALLOW User:app ALL ${type} *`)) },
   }
-  let simulation = await openSourceCluster({ mode: 'kraft', applications: APPLICATIONS, ...rights })
+  const applications = APPLICATIONS.map((each) => ({ ...each, topic: 'bills' }))
+  let simulation = await openSourceCluster({ mode: 'kraft', applications, ...rights })
   const store = createMemoryStore()
   const backUp = async (type: 'full' | 'incremental') => {
     await simulation.clock.sleep(seconds(5))
@@ -94,8 +95,10 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
   const rebuild = (choice: Choice, more: Partial<RestoreOptions> = {}) => {
     simulation = simulation.reboot()
     const backup = toOptions(choice, { restoreRetention: true, ...more })
-    return composeRebuild({ simulation, store, name: newest, before: {} }, { backup }, { pace: PACE })
-      .deps as RunDeps<unknown>
+    const { deps } = composeRebuild({ simulation, store, name: newest, before: {} }, { backup }, { pace: PACE })
+    // The sample records are two weeks old, so --to-time would miss the usual objective.
+    const objectives = { ...deps.scenario.objectives, rpoWindow: days(30) }
+    return { ...deps, scenario: { ...deps.scenario, objectives } } as RunDeps<unknown>
   }
   const backupRestore = (choice: Choice, more: Partial<RestoreOptions> = {}) =>
     ({

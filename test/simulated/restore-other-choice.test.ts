@@ -151,6 +151,18 @@ describe('a restore with other choices than an unfinished one', () => {
     expect(await lost.describe()).toEqual(await describeFirstRun('older'))
   })
 
+  it('saves and replaces a topic that a client has created, which an abandon must spare', async () => {
+    const { lost, run } = await openStopped('apply-deployment')
+    const { write, clock } = lost.getSimulation()
+    await clock.sleep(120_000)
+    await write.restore.createTopics([{ name: 'orders', partitions: 3, replicationFactor: 3, configs: {} }], NO_ABORT)
+    await lost.abandon(run, 'delete')
+    await lost.abandon(await stopAfter('load-data', lost.rebuild('newest')), 'delete')
+    const result = await executeRun(lost.rebuild('retained'))
+    await expectOrders(lost, 'retained')
+    expect(listToDos(result)).toContain('check the saved copy')
+  })
+
   it('appends nothing from a copy that the first run has saved', async () => {
     const { lost, run } = await openStopped()
     const recovery = await stopAfter('replace-topic', lost.recoverTopic('newest'))

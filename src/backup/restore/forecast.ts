@@ -179,6 +179,8 @@ export const describeForecast = (forecast: RestoreForecast | null): readonly Mes
   return compact([
     describeForecastTime(forecast),
     remedies.length > 0 && `to shorten it: ${remedies.join('; ')}`,
+    remedies.length > 0 &&
+      advise`decide now: to load other records later, you must start again with ${kdr('runs', 'abandon', '--topics', 'delete')}`,
     needsTrial && advise`a trial on a running cluster measures it: ${formatTrialCommand(forecast)}`,
   ])
 }

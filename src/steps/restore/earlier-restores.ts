@@ -17,7 +17,6 @@ import { explainUnread } from '../../model/facts.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
-import type { JournalSource } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
@@ -28,7 +27,7 @@ import { selectTopicsWithoutRecords } from './topics-without-records.ts'
 export type HistoryWorld = ReadWorld & { readonly history?: JournalSource | undefined }
 
 /** Reads the restores of this cluster, including the current run. */
-export const listPastRestores = ({ history }: HistoryWorld, { target }: Survey): readonly PastRestore[] =>
+export const listPastRestores = ({ history }: ReadWorld, { target }: Survey): readonly PastRestore[] =>
   history === undefined ? [] : readPastRestores(history.runs, target)
 
 export const getChainChoices = (options: RestoreOptions, { archives }: RestoreChain): RecordChoices => {
@@ -77,7 +76,7 @@ interface RestoreToCheck {
 }
 
 /** Compares a restore with those that have worked on the cluster's topics before. */
-export const checkEarlierLoads = (world: HistoryWorld, now: Survey, restore: RestoreToCheck) => {
+export const checkEarlierLoads = (world: ReadWorld, now: Survey, restore: RestoreToCheck) => {
   const { options, chain, isRebuild, contents, chosen, deferred, partitions } = restore
   const sources = new Map(chosen.map(({ name, source }) => [name, source]))
   const deferredNames = new Set(deferred.map(({ name }) => name))

@@ -50,7 +50,7 @@ const SLOW_FILES = take(
   // They play hundreds of runs.
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.
-  'simulated/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup))',
+  'simulated/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
 )
 
 // Hundreds of runs in virtual time, so a busy machine does not change their results.

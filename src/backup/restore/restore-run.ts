@@ -316,12 +316,12 @@ const continueTopic = (earlier: RunTopic, later: RunTopic): RunTopic => {
       ? earlier.id === later.id
       : later.origin === 'existing' && later.state !== 'deleted'
   if (!isSame) return later
-  const hasOpenRecords = earlier.state === 'open' && earlier.mayHaveRecords
+  const wasOpen = earlier.state === 'open'
   return {
     ...later,
     id: later.id ?? earlier.id,
-    origin: later.origin === 'created' || hasOpenRecords ? later.origin : earlier.origin,
-    state: hasOpenRecords ? 'open' : later.state,
+    origin: later.origin === 'created' || wasOpen ? later.origin : earlier.origin,
+    state: wasOpen && later.origin === 'existing' ? 'open' : later.state,
     mayHaveRecords: earlier.mayHaveRecords || later.mayHaveRecords,
   }
 }

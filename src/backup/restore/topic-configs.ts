@@ -3,7 +3,7 @@
 // cluster cannot accept, and records that exceed the retention of their topic, which Kafka would delete minutes after
 // the restore.
 import { compact, pick, sumBy } from '../../collections.ts'
-import { LOAD_MARKER } from '../../model/contents.ts'
+import { hasLoadMarker, LOAD_MARKER } from '../../model/contents.ts'
 import { days, formatBytes, formatDuration, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
@@ -105,7 +105,7 @@ export const buildFinalTopicConfigs = (
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
   const reportLost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
-  for (const [key, value] of Object.entries(overrides)) {
+  for (const [key, value] of Object.entries(omitLoadMarker(overrides))) {
     if (value === null) reportLost(key, 'the backup does not have its value')
     else if (DROPPED_CONFIG_REASONS[key] !== undefined) reportLost(key, DROPPED_CONFIG_REASONS[key])
     else if (TIERING_KEYS.includes(key) && hasTieredStorage(defaults)) configs[key] = value
@@ -343,4 +343,12 @@ export const findDeclaredLoss = (
     records: sumBy(losing, ({ stored }) => stored.records),
     because: losing[0].because,
   }
+}
+
+/** A saved copy may have the settings of a load. Restored as they are, its topics would look unfinished for good. */
+const omitLoadMarker = (overrides: Readonly<Record<string, string | null>>): typeof overrides => {
+  if (!hasLoadMarker(new Map(Object.entries(overrides)))) return overrides
+  const { [LOAD_MARKER.key]: _marker, 'compression.type': _compression, ...others } = overrides
+  const retention = Number(overrides['retention.ms'])
+  return { ...others, 'retention.ms': String(retention < 0 ? retention : retention - (retention % 1000)) }
 }

@@ -7,6 +7,7 @@
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { compareChoices } from '../../backup/restore/past-restores.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { listExcludedTopics, listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
@@ -38,7 +39,7 @@ import {
 } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
-import { listPastRestores } from '../restore/earlier-restores.ts'
+import { getChainChoices, listPastRestores } from '../restore/earlier-restores.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { selectTopicsWithoutRecords } from '../restore/topics-without-records.ts'
 import type { StillLostCheck } from './applications.ts'
@@ -272,10 +273,14 @@ export const createPriorRestoreCheck =
     const rebuild = findUnfinishedRebuild(listPastRestores(world, now), world.clock.now())
     if (rebuild !== undefined && options.name !== '' && now.partitions.known) {
       const signal = world.clock.deadline(hours(12))
-      const { topics = [] } = (await (await open(world, signal)).archives.at(-1)?.metadata(signal)) ?? {}
+      const chain = await open(world, signal)
+      // With the same choices, an open run should be resumed. With others, the plan judges its records.
+      const startsAgain =
+        rebuild.abandoned !== null || compareChoices(rebuild.choices, getChainChoices(options, chain)).length > 0
+      const { topics = [] } = (await chain.archives.at(-1)?.metadata(signal)) ?? {}
       const table = now.partitions.value
       // A topic with the id from the backup is the original: the old disks are back, or the backup is of this cluster.
-      if (!topics.some(({ name, id }) => table.topic(name)?.id === id))
+      if (startsAgain && !topics.some(({ name, id }) => table.topic(name)?.id === id))
         return `run ${rebuild.run} has built this cluster, and has not finished`
     }
     return (await hasRecordsOfBackup(world, options, open, sourceClusterId))

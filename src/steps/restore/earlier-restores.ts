@@ -97,6 +97,13 @@ export const checkEarlierLoads = (world: ReadWorld, now: Survey, restore: Restor
       losesOffsets: facts.some(losesOffsets),
     }
   })
+  if (
+    !now.partitions.known &&
+    !isProjected(now) &&
+    topics.some((each) => each.role === 'selected' && each.hasLoadMarker)
+  )
+    return explainUnread(now, 'partitions')
+
   const next = { options, isRebuild, choices: getChainChoices(options, chain), run: world.history?.own ?? null }
   return judgeEarlierLoads(next, topics.length === 0 ? [] : listPastRestores(world, now), topics)
 }

@@ -450,7 +450,7 @@ export const resolveRestorePlan = async (
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
   const isRebuild = getRebuiltContents !== null
   const loads = checkEarlierLoads(world, now, { options, chain, isRebuild, contents, chosen, deferred, partitions })
-  if ('blocked' in loads) return loads
+  if (!('earlier' in loads)) return loads
 
   const opened = new Set([...loads.inUse, ...loads.earlier.otherChoice])
   const others = isRebuild ? chosen.filter(({ name }) => !opened.has(name)) : []

@@ -24,8 +24,6 @@ import { type RestoreContext, readChosenMetadata } from './context.ts'
 import { listPlannedTopics } from './plan-views.ts'
 import { selectTopicsWithoutRecords } from './topics-without-records.ts'
 
-export type HistoryWorld = ReadWorld & { readonly history?: JournalSource | undefined }
-
 /** Reads the restores of this cluster, including the current run. */
 export const listPastRestores = ({ history }: ReadWorld, { target }: Survey): readonly PastRestore[] =>
   history === undefined ? [] : readPastRestores(history.runs, target)

@@ -18,7 +18,6 @@ import {
   restoresMetadata,
   VERIFY_STEP_ID,
 } from './context.ts'
-import type { HistoryWorld } from './earlier-restores.ts'
 import { createMissingQuotas, type MissingNamesTarget, QUOTAS_STEP_ID, selectQuotasToRestore } from './permissions.ts'
 
 const OWN_QUOTAS_STEP_ID = 'restore-own-quotas'
@@ -36,7 +35,7 @@ const readQuotas = async (restore: RestoreContext, world: ReadWorld, signal?: Ab
     : []
 
 /** Lists the keys of the quotas that this run has set before a resume. */
-const listOwnKeys = ({ history }: HistoryWorld): ReadonlySet<string> => {
+const listOwnKeys = ({ history }: ReadWorld): ReadonlySet<string> => {
   const lines =
     history?.own && history.runs.list().includes(history.own) ? readJournal(history.runs.find(history.own)).lines : []
   return new Set(

@@ -1,6 +1,5 @@
 // Notes when a run has last missed an answer, in a survey or in a request of a task. ask-again.ts waits by it.
 
-import { hasCode } from '../errors.ts'
 import { isUnknownBecause, type Known } from '../model/known.ts'
 import {
   type AnswerSource,
@@ -8,6 +7,7 @@ import {
   hasMissedAnswer,
   isMissedAnswer,
   isPlatformAway,
+  isUnansweredChange,
   listAnswerSources,
 } from '../model/missed-answers.ts'
 import type { Survey } from '../model/survey.ts'
@@ -74,7 +74,7 @@ export class AnswerLog {
 
   noteError(error: unknown, kind: keyof AnswerLog['missedAt']): void {
     if (isPlatformAway(error)) this.platformAwayAt = this.#clock.monotonic()
-    if (isMissedAnswer(error) || (kind === 'change' && hasCode(error, 'outcome-unknown')))
+    if (kind === 'change' ? isUnansweredChange(error) : isMissedAnswer(error))
       this.missedAt[kind] = this.#clock.monotonic()
   }
 

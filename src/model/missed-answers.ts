@@ -181,3 +181,6 @@ export const isMissedAnswer = (error: unknown): boolean =>
     'registry-unreachable',
     'zookeeper-unreachable',
   )
+
+export const isUnansweredChange = (error: unknown): boolean =>
+  isMissedAnswer(error) || hasCode(error, 'outcome-unknown')

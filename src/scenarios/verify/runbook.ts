@@ -78,7 +78,10 @@ export const buildVerifyRunbook = (
         judged.system.step,
       ],
       application: [
-        reportInsteadOfFailing(checkApplicationHealth(selectApplications(options), health, problems), probeFailures),
+        reportInsteadOfFailing(
+          checkApplicationHealth(selectApplications(options), health, problems, { asksAgain: false }),
+          probeFailures,
+        ),
         reportInsteadOfFailing(sendTestEvent(event, problems), probeFailures),
         judged.application.step,
       ],

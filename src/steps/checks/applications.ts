@@ -1,15 +1,17 @@
 // The steps that check whether every application works again after a rebuild, and say what to do if one does not.
+
 import { compact } from '../../collections.ts'
 import { inspect, perform, type Step } from '../../engine/step.ts'
-import { errorMessage, KdrError, unlessAborted } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
+import { isMissedAnswer } from '../../model/missed-answers.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import { poll } from '../../ports/retry.ts'
+import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { MIB, minutes, plural, seconds } from '../../units.ts'
 import {
@@ -55,11 +57,33 @@ export const listExpectedApplications = (
   return [...knownEarlier, ...created]
 }
 
-/** Builds the step that checks the health of each application, and records the failures in `problems`. */
+/**
+ * Returns a copy of `world` that repeats a health request without an answer. All requests share one stall timeout. The
+ * engine cannot do this, because an application that stays silent is a result of the task, and not its failure.
+ */
+const withRepeatedHealthRequests = (world: WriteWorld): WriteWorld => {
+  const { clock, change } = world
+  const end = clock.monotonic() + world.stallTimeout
+  const health = (url: string, signal: AbortSignal) =>
+    retry(clock, () => change.services.health(url, signal), {
+      when: (error) => isMissedAnswer(error) || hasCode(error, 'service-silent'),
+      every: seconds(2),
+      timeout: end - clock.monotonic(),
+      signal: AbortSignal.any([signal, world.interruptSignal]),
+      onWait: () => world.reportProgress({ detail: 'waiting for an application to answer' }),
+    })
+  return { ...world, change: { ...change, services: { ...change.services, health } } }
+}
+
+/**
+ * Builds the step that checks the health of each application, and records the failures in `problems`. Without
+ * `asksAgain`, one missed answer is a failure.
+ */
 export const checkApplicationHealth = (
   listApplications: (now: Survey) => readonly ExpectedApplication[] | UnreadFact,
   healthUrls: ApplicationHealthUrls,
   problems: ApplicationProblems,
+  { asksAgain = true } = {},
 ): Step =>
   perform<ApplicationNamesTarget, number>({
     id: 'ask-applications',
@@ -79,8 +103,9 @@ export const checkApplicationHealth = (
       const expected = listApplications(await surveyApplications(world))
       if ('unknown' in expected) throw new KdrError(expected.unknown, { code: 'not-seen', exit: 'unknown' })
       const selected = expected.filter(({ name }) => names.includes(name))
+      const asking = asksAgain ? withRepeatedHealthRequests(world) : world
       for (const each of selected)
-        recordProblem(problems, each.name, await findApplicationProblem(world, each, healthUrls, signal))
+        recordProblem(problems, each.name, await findApplicationProblem(asking, each, healthUrls, signal))
       return names.filter((name) => !problems.has(name)).length
     },
     brief: true,

@@ -49,9 +49,14 @@ export interface ApplicationsDecision extends Decision<FoundApplications> {
 
 type ApplicationSurvey = SurveyWith<'applications'>
 
+const selectApplications =
+  ({ platform }: ReadWorld) =>
+  ({ applications }: Survey) =>
+    platform.rebuild === null ? [] : [applications]
+
 /** Surveys the applications, and asks again if a platform that lists them does not answer. */
 export const surveyApplications = (world: ReadWorld): Promise<Survey> =>
-  world.survey(['applications'], ({ applications }) => (world.platform.rebuild === null ? [] : [applications]))
+  world.survey(['applications'], selectApplications(world))
 
 const findSurveyedApplication = ({ applications }: ApplicationSurvey, name: string): KafkaApplication | undefined =>
   applications.value.find((each) => each.name === name)
@@ -380,7 +385,7 @@ export const findApplicationProblem = async (
   healthUrls: ApplicationHealthUrls,
   signal: AbortSignal,
 ): Promise<Message | null> => {
-  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects])
+  const now = await world.survey(['applications', ...ROLE_SPECS[role].aspects], selectApplications(world))
   if (!hasFacts(now, 'applications')) {
     // Some platforms do not list applications. Go by the health URLs, if there are any.
     const ownUrls = healthUrls.get(name) ?? []

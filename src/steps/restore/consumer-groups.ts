@@ -16,6 +16,7 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -446,6 +447,7 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
     }),
     act: async (world, { groups }, signal) => {
       refused.clear()
+      const unanswered: unknown[] = []
       const { shareGroups } = groupPlan.value()
       await mapConcurrently(selectPlannedGroups(groupPlan.value(), groups), PARALLEL_COMMITS, async (planned) => {
         const { group } = planned
@@ -456,10 +458,13 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
           // A share group that is refused never ends the run, because this cluster may not support share groups.
           const isShareGroup = shareGroups.includes(group)
           if (signal.aborted || (!isShareGroup && noteStartedGroup === undefined)) throw error
+          if (!isShareGroup && isUnansweredChange(error)) return void unanswered.push(error)
           refused.set(group, `${group}: ${errorMessage(error)}`)
           if (!isShareGroup) noteStartedGroup?.(group)
         }
       })
+      // A missed answer says nothing about the group's consumers. The engine looks at whether the offsets are set.
+      if (unanswered.length > 0) throw unanswered[0]
     },
     expect: (now) =>
       projectAccessAndGroups(now, (rights) => {

@@ -30,7 +30,7 @@ const ZSTD_NOTE = /;\s+in\s+\d+\s+partitions?,\s+records\s+that\s.*?\swrite\s+zs
 const maskMeasurements = (lines: readonly string[]): string =>
   `${lines.join('\n')}\n`
     .replaceAll(ZSTD_NOTE, '')
-    .replaceAll(/[\d.]+ (ms|s|KiB)\b/g, 'N $1')
+    .replaceAll(/[\d.]+ m?(s|KiB)\b/g, 'N $1')
     .replaceAll(/\d\d:\d\d:\d\d(\.\d+)?/g, 'HH:MM:SS')
     .replaceAll(/\b\d{8}-\d{6}-([a-z-]+)-[0-9a-f]{6}\b/g, 'DATE-$1-ID')
 

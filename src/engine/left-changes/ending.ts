@@ -21,7 +21,7 @@ const toFenceFollowUps = (left: readonly DescribedChange[]): readonly FollowUp[]
   const items = listLeftItems(left, 'fence')
   const ofType = (wanted: string) => items.flatMap(({ name, type }) => (type === wanted ? [name] : [])).sort()
   const text =
-    'finish this restore to lift its fence. Until then, DENY ACLs refuse clients, and some producers drop refused records'
+    'finish this restore to remove its DENY ACLs. Until then, they refuse clients, and some producers drop refused records'
   return items.length === 0
     ? []
     : [{ kind: 'lift-fence', text, command: null, topics: ofType('topic'), groups: ofType('group') }]

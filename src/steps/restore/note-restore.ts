@@ -62,7 +62,9 @@ const resolveFinishedRestore = async (
   if (isShort) return { nothing: 'the restore is not finished' }
 
   const partitions = groupBy(plan.partitions, ({ target }) => target)
-  const restored = new Set(plan.topics.map(({ target }) => target))
+  const metadata = await readChosenMetadata(restore, world)
+  // The plan lacks some of these, such as the topics that an earlier run has opened to clients.
+  const restored = new Set(selectTopicsToRestore(metadata.topics, options).topics.map(({ name }) => name))
   const topics = [...restored].filter(isUserTopic).map((name) => ({
     name,
     id: now.partitions.value.topic(name)?.id ?? null,
@@ -70,7 +72,6 @@ const resolveFinishedRestore = async (
   }))
   const ids = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id }
 
-  const metadata = await readChosenMetadata(restore, world)
   const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
   const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
   const isSelection = options.topics.length > 0 && pending.length > 0

@@ -23,7 +23,7 @@ export interface AbandonOptions {
   readonly producersStopped: boolean
 }
 
-export interface AbandonAttempt {
+interface AbandonAttempt {
   readonly id: string
   readonly options: AbandonOptions
   readonly hasChanged: boolean

@@ -14,7 +14,7 @@ import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../../src/scenarios/s
 import { seconds } from '../../src/units.ts'
 
 /** A new process of kdr, with the first command of the incident. */
-export interface KdrProcess {
+interface KdrProcess {
   readonly deps: RunDeps<unknown>
   readonly kill: () => void
 }
@@ -66,7 +66,7 @@ export const listStopPoints = async ({ boot }: Pick<AbandonIncident, 'boot'>): P
 }
 
 /** Runs the first command up to the point, and returns the id of the run. */
-export const runUntil = async ({ deps, kill }: KdrProcess, { change, when }: StopPoint): Promise<string> => {
+const runUntil = async ({ deps, kill }: KdrProcess, { change, when }: StopPoint): Promise<string> => {
   const ctrlC = new AbortController()
   let [run, current] = ['', -1]
   const listen = (event: RunEvent): void => {

@@ -168,3 +168,23 @@ it('leaves a to-do if the store refuses the note, and names the newer folder at 
   expect(JSON.stringify(question)).toContain(`${folder} has newer backups`)
   expect(toDo).toContain(`--store ${folder} --existing recreate`)
 })
+
+it('continues after a second run, which leaves a topic alone that the first has opened to clients', async () => {
+  const { simulation, protect, lose, rebuild } = await stage()
+  await lose()
+  const { produceRaw } = simulation.write.restore
+  const load = vi
+    .spyOn(simulation.write.restore, 'produceRaw')
+    .mockImplementation((batches, ...rest) =>
+      batches.some(({ topic }) => topic === 'people')
+        ? Promise.reject(new Error('stopped'))
+        : produceRaw(batches, ...rest),
+    )
+  const flags = { ...MAPPED, first: ['orders'] }
+  expect((await rebuild(flags)).outcome).not.toBe('recovered')
+  load.mockRestore()
+  await produceSampleRecords(simulation, 'orders', 1, 500, 3, 3)
+
+  expect(await rebuild(flags)).toMatchObject({ outcome: 'recovered', backups: [{ state: 'allowed' }] })
+  expect(await protect.round()).toBeNull()
+})

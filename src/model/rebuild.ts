@@ -210,3 +210,6 @@ export interface OperatorSupport {
   readonly isNewer: boolean
   readonly limits: readonly OperatorLimit[]
 }
+
+/** The tasks that build a cluster. Once one has passed, a resume of the rebuild starts no node. */
+export const DEPLOYING_TASKS: readonly string[] = ['apply-deployment', 'start-on-kept-volumes']

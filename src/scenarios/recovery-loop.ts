@@ -51,6 +51,7 @@ export interface RecoveryRequest {
   readonly broker: number | null
   /** The run to continue; null: a new one. */
   readonly resume: string | null
+  readonly isRestore?: true
   /** The crashed restore whose lock the run takes. */
   readonly takeOver?: string
 }
@@ -158,7 +159,7 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
   const resumed = next[0] === 'runs' ? openRun : null
   // A person may have stopped a restore on purpose, so kdr continues it only after the failure of a node.
   if (resumed?.restore?.hadOutage && resumed.scenario !== null)
-    return { scenario: resumed.scenario, broker: null, resume: resumed.id }
+    return { scenario: resumed.scenario, broker: null, resume: resumed.id, isRestore: true }
   const scenario = SCENARIOS.find(({ id }) => id === (resumed === null ? next[1] : resumed.scenario))
   if (scenario === undefined || scenario.rebuilds === true) return 'decision'
   // The resume of a crashed restore would take its lock too, so the repair before it may.
@@ -375,7 +376,8 @@ export const recoverUntilHealthy = async <State extends DiagnosedState>(
     if (diagnosed === 'healthy') {
       const ended = finish(decideHealthyEnd(state, attempts))
       if (deps.isDryRun) return ended
-      const loss = (await deps.endIncident?.(state)) ?? ended.loss
+      // A restore has compared its accepted loss with its own objective.
+      const loss = (await deps.endIncident?.(state)) ?? (attempts.at(-1)?.request.isRestore ? null : ended.loss)
       return loss && isLossFound(loss) ? { ...ended, loss, exit: ended.exit === 'ok' ? 'breached' : ended.exit } : ended
     }
     if (typeof diagnosed === 'string') return finish(diagnosed)

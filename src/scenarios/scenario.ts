@@ -18,7 +18,7 @@ import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
 import type { PlatformLocation } from '../model/location.ts'
 import type { PlatformKind } from '../model/node.ts'
-import type { RebuildQuery } from '../model/rebuild.ts'
+import { DEPLOYING_TASKS, type RebuildQuery } from '../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'
 import type { PermissionScope } from '../ports/platform.ts'
@@ -237,9 +237,6 @@ const isCommandOf =
   (words: readonly string[], { broker }: RecoveryOptions): boolean =>
     [id, ...aliases].some((name) => name === words[1]) &&
     (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
-
-/** The tasks that build a cluster. Once one has passed, a resume of the rebuild starts no node. */
-export const DEPLOYING_TASKS: readonly string[] = ['apply-deployment', 'start-on-kept-volumes']
 
 /** Turns a scenario into a runbook. */
 export const loadRunbook = async (

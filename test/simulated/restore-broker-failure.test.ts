@@ -33,7 +33,7 @@ const openCommandLine = useCommandLine()
 it.each<OutageCase>([
   { restore: 'rebuild', mode: 'kraft', fault: 'kill-broker', at: 'producer', follow: 'run' },
   { restore: 'rebuild', mode: 'zookeeper', fault: 'power-cut', at: 'producer', follow: 'recover' },
-  { restore: 'backup', mode: 'kraft', fault: 'stop-controllers', at: 'alterTopics', follow: 'diagnose' },
+  { restore: 'backup', mode: 'kraft', fault: 'power-cut', at: 'producer', follow: 'diagnose' },
 ])('finishes a restore ($restore) after $fault, by the advice of $follow', (given) =>
   checkOutage(openCommandLine(), given),
 )

@@ -14,7 +14,6 @@ import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/history.ts'
-import { NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
 import type { SurveyTaker } from '../../survey/observe.ts'
 import { type Millis, parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -59,7 +58,7 @@ const createMoveObserver =
   async (...request) => {
     const { composePairRun } = await import('./pair.ts')
     const pair = await openPair(invocation, await selectPair(invocation, move.pair), 'read')
-    const stores = { openBackups: null, openStranded: NO_SCENARIO_SOURCES.openStore }
+    const stores = { openBackups: null, openStranded: () => Promise.reject(new Error('a survey opens no store')) }
     return composePairRun(pair, move.kind, stores, () => {})
       .world.observe(...request)
       .finally(pair.close)

@@ -5,6 +5,7 @@
 // The messages call a saved survey a saved state.
 
 import type { BackedUpLogs, NewestBackupFinder } from '../../backup/choose/newest-logs.ts'
+import { readPastRestores } from '../../backup/restore/past-restores.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import {
   adviseRestoringRest,
@@ -123,6 +124,8 @@ export const withStoredWitnesses = (
   let savedSurvey: Known<BackedUpLogs | null> = backup
   let baselines: readonly RecordLossBaseline[] = []
   let selection: CommandSelection | undefined
+  /** The topics of unfinished restores. The old logs of these topics were gone before this failure. */
+  let restoring: ReadonlySet<string> = new Set()
   let lossy: readonly string[] = []
 
   const describeUnchecked = (): string | null => {
@@ -138,7 +141,9 @@ export const withStoredWitnesses = (
     // An unread witness is already a doubt.
     const [backupLogs, surveyLogs] = [valueOrSafeChoice(backup, null), valueOrSafeChoice(savedSurvey, null)]
     if (backupLogs !== null) {
-      const lacking = findLackingRecords(backupLogs, table, baselines)
+      const lacking = findLackingRecords(backupLogs, table, baselines).filter(
+        ({ topic, isAbsent }) => !(isAbsent && restoring.has(topic)),
+      )
       loss = addLackingRecords(
         loss,
         lacking,
@@ -161,6 +166,11 @@ export const withStoredWitnesses = (
       const now = await surveyWithPartitions(world, ({ clusterId }) => [clusterId])
       // A dry run has only projected the cluster's state, and measures no loss.
       if (isProjected(now)) return
+      const restores = world.history === undefined ? [] : readPastRestores(world.history.runs, now.target)
+      const unfinished = restores.filter(
+        (each) => !each.isFinished && each.abandoned === null && each.supersededBy === null,
+      )
+      restoring = new Set(unfinished.flatMap(({ topics }) => [...topics.keys()]))
       const read = async (find: NewestBackupFinder) =>
         now.clusterId.known ? readNewestBackup(world, find, now.clusterId.value) : now.clusterId
       ;[backup, savedSurvey] = await Promise.all([read(findNewestBackup), read(findNewestSurvey)])

@@ -105,7 +105,7 @@ const adviseRepairBeforeResume = async (context: RunContext, end: JudgedRun): Pr
   // Without a platform, kdr can start no node.
   if (now === null || !now.members.known || now.members.value.length === 0) return null
   const diagnosis = deps.diagnose(now)
-  if (!needsServerRepair(diagnosis)) return failure?.isSecondFailure ? kdr('recover') : null
+  if (!needsServerRepair(diagnosis)) return null
 
   const { command, byHand } = askDiagnosis(deps, now)
   if (diagnosis.verdict === 'complete-loss') return command ?? byHand

@@ -15,6 +15,7 @@ import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/history.ts'
 import type { SurveyTaker } from '../../survey/observe.ts'
+import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { type Millis, parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
@@ -56,12 +57,21 @@ export const listUncheckedChanges = (store: RunStore, summary: RunSummary): read
 const createMoveObserver =
   (invocation: Invocation, move: NonNullable<TemporaryChange['move']>): SurveyTaker =>
   async (...request) => {
-    const { composePairRun } = await import('./pair.ts')
     const pair = await openPair(invocation, await selectPair(invocation, move.pair), 'read')
-    const stores = { openBackups: null, openStranded: () => Promise.reject(new Error('a survey opens no store')) }
-    return composePairRun(pair, move.kind, stores, () => {})
-      .world.observe(...request)
-      .finally(pair.close)
+    const { primary, standby } = pair.ports
+    const [from, to] = move.kind === 'failback' ? [standby, primary] : [primary, standby]
+    const [source, target] = [from, to].map(({ alias }) => pair.worlds[alias]) as [World, World]
+    const observe = createPairObserver({
+      ports: pair.ports,
+      from: from.alias,
+      isPlanned: move.kind !== 'failover',
+      observeSource: source.observe,
+      observeTarget: target.observe,
+      applications: source.settings.rebuild?.applications.map(({ name }) => name) ?? [],
+      listTopics: () => [],
+      timeout: target.surveyTimeout,
+    })
+    return observe(...request).finally(pair.close)
   }
 
 interface LeftChangeRequest {

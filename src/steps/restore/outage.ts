@@ -1,11 +1,13 @@
 // Decides whether a node that is down keeps a restore from going on (see engine/outage.ts). With enough replicas, a
 // load continues without one broker. It then ends only at a task that needs them all.
+
 import type { OutageWatch } from '../../engine/step/runbook.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { isInfrastructureTopic } from '../../model/contents.ts'
 import { hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import { isScaleDownLeftover } from '../../model/node.ts'
-import { getEffectiveMinIsr } from '../../model/partitions.ts'
+import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
 import { describeDownNode, mayPlatformRetry, staysDown } from '../brokers/second-failure.ts'
@@ -30,6 +32,14 @@ const takesWrites = (now: Survey, topics: readonly string[] | null): boolean => 
   })
 }
 
+const describeLeaderless = (now: Survey, topics: readonly string[] | null): string => {
+  const rows = hasFacts(now, 'partitions') ? listAllPartitions(now) : []
+  const row = rows.find(
+    ({ topic, leader }) => leader < 0 && !isInfrastructureTopic(topic) && (topics?.includes(topic) ?? true),
+  )
+  return row === undefined ? '' : `, and ${formatPartition(row)} has no leader`
+}
+
 export const findRestoreOutage: OutageWatch['find'] = (now, { step, topics, stallTimeout }) => {
   if (!hasFacts(now, 'members')) return null
   const down = now.members.value.filter(
@@ -41,7 +51,7 @@ export const findRestoreOutage: OutageWatch['find'] = (now, { step, topics, stal
   const mayReturn = down.every((node) => getNodeState(node) === 'paused' || mayPlatformRetry(node))
   const grace = step.waitsFor === 'every-node' && step.proves === undefined ? GRACE_MS.wait : GRACE_MS.load
   return {
-    fatalReason: `the restore cannot go on: ${joinTruncated(down.map(describeDownNode))}`,
+    fatalReason: `the restore cannot go on: ${joinTruncated(down.map(describeDownNode))}${describeLeaderless(now, topics)}`,
     grace: mayReturn ? stallTimeout : grace,
   }
 }

@@ -250,7 +250,7 @@ describe('restored topics that the Strimzi Topic Operator manages', () => {
     const operators = new SimOperators(simulation)
     operators.declare('orders', 3, SHORT, UNMANAGED_BY_KDR).declare('people', 1, COMPACT, UNMANAGED_BY_KDR)
     const { deps } = composeRun(simulation, { approver: createDrillApprover() })
-    await executeRun({ ...deps, scenario: { ...deps.scenario, steps: manageKeptTopics } })
+    await executeRun({ ...deps, scenario: { ...deps.scenario, steps: () => manageKeptTopics() } })
     expect(operators.listAnnotations()).toEqual({ orders: MARKED, people: [] })
   })
 

@@ -24,6 +24,7 @@ import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { abandon, listTopics } from './abandon-topics-setup.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
 import { withExpiringLock } from './expiring-lock.ts'
 import { openSimulation } from './harness.ts'
@@ -266,6 +267,25 @@ it('waits until the workers of an abandoned parallel restore are certain to have
   expect(toldIn(events)).toContain('another kdr had shard 1: if it still runs, it stops within 2 min; waiting for that')
   expect(notesIn(store)).toEqual([])
   expect(await records(third)).toEqual(await records(first))
+})
+
+it('stops a worker that still loads before kdr runs abandon saves and deletes the topics', async () => {
+  const all = await prepared()
+  const { store, second } = all
+  let alive = true
+  const leads = begun(store)
+  const killed = executeRun(leading(second, all, 2, () => alive).deps).catch(() => {})
+  await leads
+  const helper = help(second, all, 2, 2)
+  await helper.loads
+  alive = false
+  const cluster = { simulation: second.reboot(), store }
+  await killed
+  const [run = ''] = cluster.simulation.store.list()
+  const sources = { sharing: { markers: notesOf(store, 0), takeoverTimeout: minutes(5) } }
+  const { exit, why } = await abandon(cluster, run, { topics: 'delete', producersStopped: true, sources })
+  expect([exit, listTopics(cluster), notesIn(store)], why).toEqual(['ok', [], []])
+  expect(helper.said.at(-1)).toContain('has stopped')
 })
 
 /** As another restore does before its first change. */

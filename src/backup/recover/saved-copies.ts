@@ -42,5 +42,5 @@ export const listAbandonedCopies = async (
 export const adviseOnCopy = ({ name, topics }: NamedCopy, store: string): FollowUp<Message> => ({
   text: `check the saved copy ${name}, which may have records that are in no topic. To restore it under other names`,
   topics,
-  command: kdr('backup', 'restore', name, 'all', '--topic-prefix', 'saved-', '--no-groups', '--store', store),
+  command: kdr('backup', 'restore', name, 'all', '--topic-prefix', 'saved.', '--no-groups', '--store', store),
 })

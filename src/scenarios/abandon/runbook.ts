@@ -28,7 +28,7 @@ const ABANDON_STEPS = [
 ]
 
 const listUndoAspects = ({ lines, changes }: AbandonedRun): readonly SurveyAspect[] => {
-  if (readRestoreRun(lines) !== null) return ['contents', 'rights', 'clients', 'declarations', 'restore-signs']
+  if (readRestoreRun(lines) !== null) return ['contents', 'rights', 'declarations', 'restore-signs']
   // The guard before the start of a registry reads its topic.
   return listLeftItems(changes, 'stopped-nodes').length > 0 ? ['registry', 'schemas'] : []
 }

@@ -16,7 +16,9 @@ import { countOffsets, isInLoadMode } from '../data/find-topic.ts'
 import { countUnsaved, type ReplacedTopic } from '../data/replace-topic.ts'
 import { findMixedPartitions } from '../restore/client-writes.ts'
 import { cacheChainOpener, getPlannedEndOffset, hasSameArchives, indexStoredPartitions } from '../restore/context.ts'
+import { sumTopicEnds } from '../restore/fence.ts'
 import { createReadReporter } from '../restore/precheck.ts'
+import { SILENCE_MS } from '../restore/replace-written.ts'
 import {
   type AbandonedRestore,
   BREACHED_FENCE,
@@ -37,6 +39,8 @@ export interface CopySources {
 export interface DeletableTopic extends ReplacedTopic {
   /** Why a client may still write to it, or null. */
   readonly unfenced: string | null
+  /** Whether it got a record while kdr watched it. */
+  readonly isGrowing: boolean
   /** Why the backup is not enough, or null if it is, or if the topic is empty. */
   readonly needsCopy: string | null
   /** The saved copy that has all its records, or null. */
@@ -153,11 +157,16 @@ export const resolveDeletableTopics = async (
   restore: AbandonedRestore,
   sources: CopySources,
 ): Promise<StepResolution<readonly DeletableTopic[]>> => {
+  // The survey's own search for producers skips the topics of a restore, so watch them here.
+  const before = await world.survey(TOPIC_ASPECTS)
+  await world.clock.sleep(SILENCE_MS)
   const now = await world.survey(TOPIC_ASPECTS)
   const found = findRestoredTopics(restore, now)
   if (!('target' in found)) return found
   const topics = found.target.present.filter(({ stays }) => stays === null)
   if (topics.length === 0) return { nothing: 'the cluster has no topic that kdr may delete' }
+  const unwatched = topics.find(({ topic }) => sumTopicEnds(before, topic) === null)
+  if (unwatched !== undefined) return { unknown: `the offsets of ${unwatched.topic} could not be read` }
 
   const signal = world.clock.deadline(STORE_READ_TIMEOUT_MS)
   const filled = new Set(topics.filter(({ live }) => countOffsets(live.extents) > 0))
@@ -188,6 +197,7 @@ export const resolveDeletableTopics = async (
         id: live.shape.id,
         ends: needsCopy === null || copy !== null ? live.extents.map(({ end }) => end) : [],
         unfenced: written.has(topic) ? BREACHED_FENCE : explainUnfenced(restore, now, topic),
+        isGrowing: sumTopicEnds(before, topic) !== sumTopicEnds(now, topic),
         needsCopy,
         copy,
       }

@@ -9,7 +9,6 @@ import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
 import { type Guard, inspect, perform, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
-import { describeUnwatchedTopics } from '../../judgement/guards/clients.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -50,15 +49,13 @@ const adviseStoppingProducers = ({ run }: AbandonedRestore, topics: readonly str
 const describeUnsaved = (topics: readonly string[]): string =>
   `the backup store lacks some records of ${joinTruncated(topics, 10)}`
 
-/** Refuses while a topic grows or has an open transaction, whatever the ACLs or the operator say. */
+/** Refuses while a topic grows, whatever the operator has confirmed, or if the fence that kdr relies on is gone. */
 const noProducersGuard = (restore: AbandonedRestore): Guard<Deletion> =>
   defineGuard({
     name: 'PRODUCERS',
-    needs: ['clients'],
+    needs: ['contents'],
     check: (now, target) => {
-      const topics = listTopicNames(target.topics)
-      const written = listTopicNames(now.clients.value.written).filter((topic) => topics.includes(topic))
-      const unwatched = describeUnwatchedTopics(now, { topics, groups: [] })
+      const written = listTopicNames(target.topics.filter(({ isGrowing }) => isGrowing))
       const exposed = listTopicNames(
         target.topics.filter(
           ({ topic, unfenced }) => unfenced === null && explainUnfenced(restore, now, topic) !== null,
@@ -68,7 +65,6 @@ const noProducersGuard = (restore: AbandonedRestore): Guard<Deletion> =>
         names.length === 0 ? null : buildRefusal('PRODUCERS', because, names, adviseStoppingProducers(restore, names))
       return [
         refuse('a producer still writes', written),
-        unwatched === null ? null : buildUnknownRefusal('PRODUCERS', unwatched, []),
         refuse('kdr no longer sees DENY ACLs that keep producers out', exposed),
       ]
     },
@@ -228,7 +224,6 @@ const requireTopicsDeleted = (restore: AbandonedRestore): Step =>
           `kdr has not deleted ${formatNames(left)}, because producers may still write there. ` +
           'By resuming this run, you confirm that they are stopped',
         hint: adviseStoppingProducers(restore, listTopicNames(left)),
-        secondFailure: true,
       }
     },
     isRoutine: () => true,

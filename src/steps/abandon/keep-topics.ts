@@ -33,6 +33,7 @@ import {
   TOPICS_UNREADABLE,
   toTargetPartition,
 } from '../restore/context.ts'
+import { formatBackupCommand } from '../restore/note-restore.ts'
 import { alterTopicConfigs, checkConfigsChanged } from '../restore/topic-configs.ts'
 import { listPlannedExtents } from './copies.ts'
 import {
@@ -219,6 +220,8 @@ const listUnplacedGroups = ({ readers }: AbandonedRestore, now: Survey, closed: 
 
 interface KeptTopics {
   readonly topics: readonly string[]
+  /** A later `kdr runs abandon` recognises the opened topics by these ids. */
+  readonly ids: readonly string[]
   readonly missing: readonly string[]
   readonly expiries: readonly Expiry[]
   /** The groups that lack their offsets. */
@@ -251,7 +254,7 @@ const listConsequences = (restore: AbandonedRestore, kept: KeptTopics): readonly
     },
     {
       text: 'if the backups are paused, let them continue with a full backup of the topics as they are',
-      command: kdr('backup', 'create'),
+      command: formatBackupCommand(restore),
     },
   ])
 }
@@ -277,6 +280,7 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
     const schemas = { present: closed.filter(({ topic }) => isSchemas(topic)), absent: absent.filter(isSchemas) }
     const target = {
       topics,
+      ids: compact(closed.map(({ live }) => live.shape.id)),
       missing: listMissingRecords(restore, { present: closed, absent }),
       expiries: await findExpiries(world, restore, now, unsettled, now.takenAt),
       groups: listUnplacedGroups(restore, now, new Set(topics)),

@@ -16,6 +16,7 @@ import type { JournalLine } from '../../engine/journal.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import type { FenceNames } from '../../judgement/client-fence.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { toSharedIdentity } from '../../model/node.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Instant, parseInstant } from '../../units.ts'
@@ -36,7 +37,7 @@ export interface AbandonedRestore extends RestoreRun {
   readonly replaced: ReadonlySet<string>
   /** The topics in which the run has found records that its fence should have kept out. */
   readonly breached: ReadonlySet<string>
-  /** The topics that an earlier `kdr runs abandon` of this run has begun to open. */
+  /** The topics that `--topics keep` has begun to open: by name for this run, and by id for other runs. */
   readonly kept: ReadonlySet<string>
   /** The groups of the backup, each with the topics that it reads. */
   readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
@@ -63,12 +64,17 @@ export const readAbandonedRestore = ({ id, lines, readRuns }: AbandonedRun): Aba
   const own = readRestoreRun(lines)
   if (own === null) return null
   const others = readRuns(RESTORE_KINDS).filter(
-    ([first]) => first?.type === 'run.started' && first.run !== id && first.identity === own.identity,
+    ([first]) =>
+      first?.type === 'run.started' &&
+      first.run !== id &&
+      toSharedIdentity(first) === toSharedIdentity({ ...first, identity: own.identity }),
   )
   const restore = readRestoreRuns([...others, lines]).find(({ run }) => run === id) ?? own
-  const abandons = readRuns([ABANDON_RUNBOOK_ID])
-    .filter((each) => readAbandonAttempt(each)?.options.run === id)
-    .flat()
+  const kept = readRuns([ABANDON_RUNBOOK_ID]).flatMap((each) =>
+    listTargets<Record<'topics' | 'ids', readonly string[]>>(each, 'step.intent', KEEP_TOPICS_ID).flatMap(
+      ({ topics = [], ids = [] }) => (readAbandonAttempt(each)?.options.run === id ? topics : ids),
+    ),
+  )
 
   type Names = Record<'topics' | 'unfenced', readonly string[]>
   type Order = { groups: AbandonedRestore['readers']; connect: { outside: readonly string[] } }
@@ -81,7 +87,7 @@ export const readAbandonedRestore = ({ id, lines, readRuns }: AbandonedRun): Aba
     fence: readFence(lines, restore),
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
-    kept: new Set(listTargets<Names>(abandons, 'step.intent', KEEP_TOPICS_ID).flatMap(({ topics = [] }) => topics)),
+    kept: new Set(kept),
     readers: order?.groups ?? clients?.readers ?? [],
     connectTopics: order?.connect?.outside ?? [],
   }
@@ -142,7 +148,7 @@ const findReasonToStay = (
   if (state === 'planned') return 'untouched'
   const match = matchRunTopic(journalled, { id: live.shape.id, hasLoadMarker: isInLoadMode(live) })
   if (match === 'other') return live.shape.id === journalled.formerId ? 'untouched' : 'other'
-  if (state === 'open' || restore.kept.has(name)) return 'opened'
+  if (state === 'open' || restore.kept.has(name) || restore.kept.has(live.shape.id ?? name)) return 'opened'
   if (origin !== 'created') return 'not-created'
   if (match === 'unknown') return 'unproven'
   const isUsed = refuseRegistryTopic(now, name, '') !== null && explainUnfenced(restore, now, name) !== null

@@ -4,7 +4,6 @@ import { stopShardedLoads } from '../../backup/restore/shard-lease.ts'
 import { buildRunLoadPrefix, listShardedLoads, type ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { perform, type Step } from '../../engine/step.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { projectPart } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildSharedLoadPorts, readClusterId } from '../shards/coordinator.ts'
 import type { AbandonedRestore } from './restore.ts'
@@ -39,8 +38,6 @@ export const stopWorkers = ({ run }: AbandonedRestore, sharing: ShardedLoadSetup
       const report = (detail: string) => world.reportProgress({ detail })
       await stopShardedLoads(buildSharedLoadPorts(world, sharing), await listLoads(world, signal), report, signal)
     },
-    // The workers look like producers.
-    expect: (now) => projectPart(now, 'clients', (clients) => ({ ...clients, written: [] })),
     summary: () => 'the workers have stopped',
   })
 }

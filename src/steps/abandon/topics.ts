@@ -10,14 +10,12 @@ import type { AbandonOptions } from '../../engine/abandonment.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
-import { valueOrSafeChoice } from '../../model/known.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { MAX_INSTANT, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { isInLoadMode } from '../data/find-topic.ts'
-import { FIND_ABANDONED_TOPICS_ID } from '../restore/abandoned-rebuild.ts'
 import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
 import { liftLeftoverFence } from '../restore/fence.ts'
@@ -50,10 +48,9 @@ const describeTopics = (topics: readonly RestoredTopic[]): string =>
     ([state, same]) => `${state}: ${joinTruncated(listTopicNames(same), 10)}`,
   ).join('; ') || 'the cluster has no topic of the restore'
 
-/** The next rebuild recognises the cluster by the id that this task journals. */
 const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
-  inspect<{ readonly clusterId: string | null; readonly summary: string }>({
-    id: FIND_ABANDONED_TOPICS_ID,
+  inspect<{ readonly summary: string }>({
+    id: 'abandon-find-topics',
     title: 'Find the topics of the restore',
     brief: true,
     why: 'The journal says which topics the run has created and opened. Their ids show whether they are still the same.',
@@ -64,18 +61,16 @@ const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
           blocked: `run ${restore.run} has left unfinished topics`,
           hint: 'add --topics keep to open them as they are, or --topics delete to start again',
         }
-      const now = await world.survey()
-      const clusterId = valueOrSafeChoice(now.clusterId, null)
       // The cluster may not even be built yet.
-      if (!hasChangedTopics(restore)) return { target: { clusterId, summary: 'the restore has changed no topic' } }
+      if (!hasChangedTopics(restore)) return { target: { summary: 'the restore has changed no topic' } }
 
-      const found = findRestoredTopics(restore, now)
+      const found = findRestoredTopics(restore, await world.survey(TOPIC_ASPECTS))
       if (!('target' in found)) return found
       const listed = await world.backup.topics(found.target.absent, world.clock.deadline(BUDGET.deadline))
       const hidden = listed.missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
       if (hidden !== undefined)
         return { unknown: `kdr cannot tell whether ${hidden.topic} exists: ${hidden.error}`, hint: kdr('doctor') }
-      return { target: { clusterId: listed.clusterId, summary: describeTopics(found.target.present) } }
+      return { target: { summary: describeTopics(found.target.present) } }
     },
     summary: ({ summary }) => summary,
   })

@@ -23,9 +23,16 @@ import {
   planReadableFence,
   sumEndOffsets,
 } from '../../judgement/client-fence.ts'
-import { type AclBinding, ALLOW_EVERYONE_KEY, findBrokerDefaults, parseAclKey, toAclKey } from '../../model/contents.ts'
+import {
+  type AclBinding,
+  ALLOW_EVERYONE_KEY,
+  findBrokerDefaults,
+  hasLoadModeConfigs,
+  parseAclKey,
+  toAclKey,
+} from '../../model/contents.ts'
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
-import { isFenceMarker, omitFenceAcls } from '../../model/fence-acls.ts'
+import { isFenceMarker, listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
 import { isUnknownBecause, type Known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -250,7 +257,7 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
   })
 
 /** Returns the sum of the topic's end offsets, which grows with every record. Returns null if it is not known. */
-const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null =>
+export const sumTopicEnds = ({ contents }: Survey, topic: string): bigint | null =>
   contents.known ? sumEndOffsets(contents.value.topics.get(topic)) : null
 
 const countPartitions = ({ contents }: SurveyWith<'contents'>, topic: string): number =>
@@ -333,7 +340,8 @@ const recordFence = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>):
   })
 
 interface LiftSpec extends Pick<Step, 'id' | 'title'> {
-  readonly names: (world: ReadWorld) => FenceNames
+  /** With `includesLeftovers`, the step also lifts what `listLeftoverNames` finds. */
+  readonly names: (world: ReadWorld) => FenceNames & { readonly includesLeftovers?: true }
   /** The fence that this run has raised, or null if the run raises none. */
   readonly raised: Decision<RaisedFence> | null
 }
@@ -366,6 +374,29 @@ const explainUnreadFence = (now: Survey, isRaised: boolean, why: string) =>
     ? { unknown: `ACLs could not be read: ${why}` }
     : { unknown: `kdr cannot see whether an earlier run has left a fence: ${why}`, mayContinue: true as const }
 
+/**
+ * Returns the names that an earlier rebuild has fenced, and that this backup lacks. A topic that is still half loaded
+ * stays fenced. So do all such groups then, because one of them may read it.
+ */
+const listLeftoverNames = async (
+  world: ReadWorld,
+  acls: readonly AclBinding[],
+  own: FenceNames,
+): Promise<FenceNames | UnreadFact> => {
+  const lifted = new Set(listAclsToLift(acls, own))
+  const others = listFenceMarkerNames(acls.filter((acl) => !lifted.has(acl)))
+  if (others.topics.length === 0) return others
+  const now = await world.survey(['contents'])
+  if (!hasFacts(now, 'contents')) return explainUnread(now, 'contents')
+  const topics: string[] = []
+  for (const topic of others.topics) {
+    const overrides = now.contents.value.topics.get(topic)?.overrides
+    if (overrides?.known === false) return { unknown: `the settings of ${topic} could not be read` }
+    if (overrides === undefined || !hasLoadModeConfigs(overrides.value)) topics.push(topic)
+  }
+  return { topics, groups: topics.length === others.topics.length ? others.groups : [] }
+}
+
 const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   act<FenceNames>({
     id,
@@ -386,7 +417,12 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
       const now = await world.survey(['rights'])
       const acls = readAcls(now)
       if (!acls.known) return explainUnreadFence(now, isRaised, acls.why)
-      const fenced = listFencedNames(acls.value, ready)
+      const leftovers = ready.includesLeftovers ? await listLeftoverNames(world, acls.value, ready) : NO_NAMES
+      if ('unknown' in leftovers) return leftovers
+      const fenced = listFencedNames(acls.value, {
+        topics: [...ready.topics, ...leftovers.topics],
+        groups: [...ready.groups, ...leftovers.groups],
+      })
       return hasNames(fenced) ? { target: fenced } : nothing
     },
     preview: (fenced) =>

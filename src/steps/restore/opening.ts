@@ -33,12 +33,12 @@ export const liftFence = (stage: IdPrefix, { next }: ProgressTracker, { fence }:
 
 /**
  * Builds the last step that lifts the fence. If every topic is restored, it lifts the fence from all topics and groups
- * of the backup, including those that only an earlier run has fenced.
+ * of the backup, and from those that only the backup of an earlier run had.
  */
 export const liftLastFence = ({ next, order }: ProgressTracker, { fence }: LiveClients): Step =>
   fence.lift('last-lift-fence', (world) => {
     const { unrestored, unconfirmed, usable } = next(world)
-    return unrestored.size + unconfirmed.length === 0 ? order.value().all : usable
+    return unrestored.size + unconfirmed.length === 0 ? { ...order.value().all, includesLeftovers: true } : usable
   })
 
 /**

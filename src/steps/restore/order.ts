@@ -4,6 +4,7 @@
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { findTopicCopies } from '../../backup/recover/client-writes.ts'
+import { adviseOnCopy, listAbandonedCopies, type NamedCopy } from '../../backup/recover/saved-copies.ts'
 import { findConnectOffsetTopics, listStreamsGroups } from '../../backup/restore/find-applications.ts'
 import { findTransactionalTopics } from '../../backup/restore/point-in-time.ts'
 import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
@@ -20,6 +21,7 @@ import { formatInstant, hours, type Instant, parseInstant, seconds } from '../..
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import { surveyApplications } from '../rebuild/applications.ts'
 import { openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
+import { listPastRestores } from './earlier-restores.ts'
 import { createClientFence } from './fence.ts'
 import { listPlannedTopics } from './plan-views.ts'
 
@@ -31,6 +33,8 @@ export interface RestoreOrder extends TopicOrder {
    * has those clients' records.
    */
   readonly saved: readonly string[]
+  /** The saved copies of an abandoned rebuild. This run names them, and appends none of their records. */
+  readonly abandonedCopies: readonly NamedCopy[]
   /**
    * All topics and groups of the backup, for the last step that lifts the fence: an earlier run may have fenced more
    * than this one. Both lists are empty in a restore during which no client may run.
@@ -69,9 +73,38 @@ export interface LiveClients {
 }
 
 /**
+ * Returns the time up to which saved copies belong to an abandoned rebuild, or 0. A run may be abandoned after the next
+ * rebuild has begun, whose copies must still count.
+ */
+const findAbandonTime = async (world: ReadWorld): Promise<Instant> => {
+  const rebuilds = listPastRestores(world, await world.survey([])).filter(({ kind }) => kind === 'complete-loss')
+  const last = rebuilds.findLast(({ abandoned, plan }) => abandoned !== null && plan !== null)
+  if (last === undefined) return 0
+  const later = rebuilds.filter(({ plan, startedAt }) => plan !== null && startedAt > last.changedAt)
+  return Math.min(last.activeAt, ...later.map(({ startedAt }) => startedAt))
+}
+
+const findAbandonedCopies = async (
+  restore: RestoreContext,
+  live: LiveClients,
+  world: ReadWorld,
+  now: Survey,
+  signal: AbortSignal,
+) => {
+  if (live.lostAt() !== null || isProjected(now)) return []
+  const { clusterId } = await world.backup.topics([], signal)
+  const search = {
+    clusterId,
+    since: parseInstant(restore.chosen.value().date),
+    abandonedAt: await findAbandonTime(world),
+  }
+  return listAbandonedCopies((await live.openStore()).store, search, signal)
+}
+
+/**
  * Returns the copies that kdr has saved since this loss of topics that clients wrote to too early. Older copies belong
- * to an earlier loss of a cluster with the same id. They are left out, because their records would end up after newer
- * ones.
+ * to an earlier loss of a cluster with the same id, or to an abandoned rebuild. They are left out, because their
+ * records would end up after newer ones.
  */
 export const readTopicCopies = async (
   restore: RestoreContext,
@@ -80,7 +113,7 @@ export const readTopicCopies = async (
   signal: AbortSignal,
 ) => {
   const { clusterId } = await world.backup.topics([], signal)
-  const since = live.lostAt() ?? parseInstant(restore.chosen.value().date)
+  const since = live.lostAt() ?? Math.max(parseInstant(restore.chosen.value().date), await findAbandonTime(world))
   const chain = await openChosenChain(restore, world, signal)
   return findTopicCopies((await live.openStore()).store, chain, { clusterId, since }, signal)
 }
@@ -225,6 +258,7 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
             connect: NO_CONNECT,
             fenced: [],
             saved: [],
+            abandonedCopies: [],
             all: { topics: [], groups: [] },
           },
         }
@@ -246,11 +280,18 @@ export const decideRestoreOrder = (restore: RestoreContext, live: LiveClients | 
         topics: metadata.topics.map(({ name }) => name),
         groups: listGroupsWithOffsets(metadata).map(({ group }) => group),
       }
-      return {
-        target: { ...order, fenced, all, connect, saved: await findSavedTopics(restore, live, world, now, signal) },
-      }
+      const saved = await findSavedTopics(restore, live, world, now, signal)
+      const abandonedCopies = await findAbandonedCopies(restore, live, world, now, signal)
+      return { target: { ...order, fenced, all, connect, saved, abandonedCopies } }
     },
-    migrate: (journalled) => ({ streamsGroups: [], connect: NO_CONNECT, decidedAt: null, ...journalled }),
+    migrate: (journalled) => ({
+      streamsGroups: [],
+      connect: NO_CONNECT,
+      decidedAt: null,
+      abandonedCopies: [],
+      ...journalled,
+    }),
     isRoutine: ({ first }) => first.length === 0,
+    followUps: ({ abandonedCopies }) => abandonedCopies.map((copy) => adviseOnCopy(copy, restore.options.store)),
     summary: describeOrder,
   })

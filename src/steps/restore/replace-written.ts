@@ -57,7 +57,7 @@ import { withTopicOverrides } from './topics.ts'
  * How long a topic must get no new records to count as silent. That is long enough to notice a producer that writes
  * once a second, and for a new ACL to take effect.
  */
-const SILENCE_MS = seconds(3)
+export const SILENCE_MS = seconds(3)
 const ASPECTS = [...LIVE_TOPIC_ASPECTS, 'rights'] as const
 const BUDGET = { expected: minutes(1), deadline: hours(24) }
 

@@ -83,6 +83,8 @@ export interface RestoreRun {
   readonly topics: ReadonlyMap<string, RunTopic>
   /** The topics on which another restore has worked since, each with the id of that run. `topics` lacks them. */
   readonly takenOver: ReadonlyMap<string, string>
+  /** The one of those runs that has restored and opened a whole backup, so that no further load follows. */
+  readonly completedBy?: RestoreRun | undefined
   /**
    * Every topic id that the run has met, also those of topics that it has deleted. `loaded` says that it may have loaded
    * records into that topic, and `unknown` that it has found records of unknown origin there.
@@ -326,6 +328,12 @@ const continueTopic = (earlier: RunTopic, later: RunTopic): RunTopic => {
   }
 }
 
+const hasOpenedWholeBackup = ({ isRestored, topics, options }: RestoreRun): boolean =>
+  isRestored &&
+  options.topics.length === 0 &&
+  options.excludeTopics === undefined &&
+  [...topics.values()].every(({ state, isWithoutRecords }) => state === 'open' || isWithoutRecords)
+
 /**
  * Reads the restores of one cluster, oldest first. A topic belongs to the run that has worked on it last. If that run
  * has continued an earlier one, it also answers for what the earlier one did to the topic.
@@ -351,7 +359,9 @@ export const readRestoreRuns = (journals: readonly (readonly JournalLine[])[]): 
         takenOver.set(name, owner.run)
       else topics.set(name, topic)
     }
-    return { ...restore, topics, takenOver }
+    const takers = new Set(takenOver.values())
+    const last = runs.findLast(({ run }) => takers.has(run))
+    return { ...restore, topics, takenOver, completedBy: last && hasOpenedWholeBackup(last) ? last : undefined }
   })
 }
 

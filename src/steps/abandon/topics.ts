@@ -173,7 +173,8 @@ const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[
   })
 
 /** Lifts the fence, except from the groups that also read a topic which another restore has taken over. */
-const liftFence = ({ fence, topics, readers, takenOver, opened }: AbandonedRestore, choice: Choice): Step => {
+const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
+  const { fence, topics, readers, takenOver, opened, completedBy } = restore
   const waiting = new Set(
     readers.flatMap((each) => (each.topics.some((one) => takenOver.has(one)) ? [each.group] : [])),
   )
@@ -183,7 +184,9 @@ const liftFence = ({ fence, topics, readers, takenOver, opened }: AbandonedResto
   }
   // The run may have ended while it lifted the fence of a verified topic.
   const isAllOpen = choice === null && opened.topics.length > 0
-  return liftLeftoverFence('abandon-lift-fence', () => (choice === 'keep' || isAllOpen ? all : opened))
+  // After a later restore of a whole backup, no rebuild follows that would lift the fence of a deleted topic.
+  const finished = completedBy === undefined ? opened : { ...completedBy.opened, includesLeftovers: true as const }
+  return liftLeftoverFence('abandon-lift-fence', () => (choice === 'keep' || isAllOpen ? all : finished))
 }
 
 export const buildTopicTasks = (

@@ -1,6 +1,6 @@
 // Starts the applications that an abandoned rebuild has stopped, if its restore is complete. Otherwise they stay
 // stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
-import { matchRunTopic, readRestoreRun } from '../../backup/restore/restore-run.ts'
+import { matchRunTopic, type RestoreRun, readRestoreRun } from '../../backup/restore/restore-run.ts'
 import type { Step } from '../../engine/step.ts'
 import { findUnfinishedRestore } from '../../judgement/diagnosis/unfinished-restore.ts'
 import { joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -10,20 +10,22 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FoundApplications, startApplications } from '../rebuild/applications.ts'
 import type { AbandonedRun } from './close-run.ts'
+import { readAbandonedRestore } from './restore.ts'
 import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
 
 /** A rebuild reaches this task once the records, the offsets of the groups and the schemas are back. */
 const FIRST_START_ID = 'start-registry'
 
-const findObstacle = ({ lines }: AbandonedRun, now: Survey): Obstacle => {
-  if (!lines.some((line) => 'step' in line && line.step === FIRST_START_ID))
+const findObstacle = ({ lines }: AbandonedRun, successor: RestoreRun | undefined, now: Survey): Obstacle => {
+  // A later rebuild starts the applications itself, but `kdr backup restore` does not.
+  if (successor?.kind !== 'restore-backup' && !lines.some((line) => 'step' in line && line.step === FIRST_START_ID))
     return { blocked: 'the restore is unfinished. The next rebuild starts them with their old number of instances' }
   if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
   if (findUnfinishedRestore(now) !== null) return { blocked: 'the cluster shows an unfinished restore' }
   const fenced = now.restoreSigns?.fenced
   if (fenced?.known === false && mayStillCome(fenced)) return { unknown: `kdr could not read the ACLs: ${fenced.why}` }
 
-  const lost = [...(readRestoreRun(lines)?.topics.values() ?? [])].filter((topic) => {
+  const lost = [...((successor ?? readRestoreRun(lines))?.topics.values() ?? [])].filter((topic) => {
     const live = now.partitions.value.topic(topic.name)
     return matchRunTopic(topic, live && { id: live.id, hasLoadMarker: false }) === 'other'
   })
@@ -34,6 +36,7 @@ const findObstacle = ({ lines }: AbandonedRun, now: Survey): Obstacle => {
 
 export const startStoppedApplications = (context: UndoContext): readonly Step[] => {
   const { run } = context
+  const successor = readAbandonedRestore(run)?.completedBy
   const decision = run.lines
     .filter((line) => line.type === 'step.settled')
     .findLast(({ step }) => step === 'find-applications')
@@ -41,7 +44,11 @@ export const startStoppedApplications = (context: UndoContext): readonly Step[] 
   return (['schema-registry', 'connect', 'application'] as const).flatMap((role) =>
     undoIfSafe(
       context,
-      { kind: 'stopped-applications', action: 'start the applications', findObstacle: (now) => findObstacle(run, now) },
+      {
+        kind: 'stopped-applications',
+        action: 'start the applications',
+        findObstacle: (now) => findObstacle(run, successor, now),
+      },
       startApplications(role, { value: () => found }, run.healthUrls),
     ),
   )

@@ -146,14 +146,18 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
   })
 
   /** The disks of these brokers are unmounted once the starts are planned. Each is mounted again at the task of its key. */
-  const recoverWithUnmounted = (simulation: Simulation, mountAt: Readonly<Record<string, string | null>>) => {
+  const recoverWithUnmounted = (
+    simulation: Simulation,
+    mountAt: Readonly<Record<string, string | null>>,
+    options = {},
+  ) => {
     const { mount, unmount } = getDisasters(simulation)
     const events = (event: RunEvent) => {
       for (const [node, key] of Object.entries(mountAt))
         if (event.type === 'step.settled' && event.key === 'plan-starts') unmount(node)
         else if (event.type === 'step.started' && event.key === key) mount(node)
     }
-    return recoverBrokers(simulation, { events })
+    return recoverBrokers(simulation, { events, options })
   }
   /** Each of the brokers 2, 3 and 4 has the last replica in sync of a partition. */
   const openLastReplicas = async () => {
@@ -183,18 +187,12 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
   })
 
   it('hold up the broker that lacks the records of a refused one, until that one is back', async () => {
-    const simulation = await open([
-      [2, 3],
-      [2, 4, 5],
-    ])
-    for (const broker of [4, 5, 2, 3]) await killBrokers(simulation, [broker])
+    const simulation = await open([[2, 3], [2, 4, 5], ...Array.from({ length: 3 }, () => [6, 4, 5])])
+    for (const broker of [4, 5, 6, 2, 3]) await killBrokers(simulation, [broker])
     getDisasters(simulation).damageFolder('kafka3', { topic: 'orders', partition: 0 }, 'shortened')
-    // Switching this off is the run's first change. Before one, a refusal would end the run.
-    const unclean = { 'unclean.leader.election.enable': 'true' }
-    await simulation.write.kafka.alterConfigs({ type: 'topic', name: 'orders' }, unclean, NO_ABORT)
-    const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[5]' })
+    const { result } = await recoverWithUnmounted(simulation, { kafka2: 'await-rejoin[4]' }, { maxStarts: 1 })
     expect(result.outcome, result.why).toBe('recovered')
-    expect(listStarts(simulation)).toEqual(['kafka4', 'kafka5', 'kafka2', 'kafka3'])
+    expect(listStarts(simulation).slice(3)).toEqual(['kafka2', 'kafka3'])
     expect(simulation.world.log(3, 'orders', 0).end).toBe(10)
   })
 

@@ -216,7 +216,9 @@ const planFence = (source: FenceSource): Decision<FencePlan> =>
     summary: (plan) =>
       plan.obstacle === null
         ? `${countNames(plan)} to fence`
-        : compact([`no fence: ${plan.obstacle}`, plan.hasAuthorizer && REFUSED_WITHOUT_ACLS]).join('; '),
+        : compact([`kdr cannot keep clients out: ${plan.obstacle}`, plan.hasAuthorizer && REFUSED_WITHOUT_ACLS]).join(
+            '; ',
+          ),
   })
 
 const toRequest = (plan: FencePlan) => ({ ...plan, restored: plan.restored.map(parseAclKey) })
@@ -253,7 +255,9 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
         return [...live, ...fence]
       }),
     summary: ({ obstacle }) =>
-      obstacle === null ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ') : `NO FENCE: ${obstacle}`,
+      obstacle === null
+        ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ')
+        : `CLIENTS ARE NOT KEPT OUT: ${obstacle}`,
   })
 
 /** Returns the sum of the topic's end offsets, which grows with every record. Returns null if it is not known. */

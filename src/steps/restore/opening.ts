@@ -187,7 +187,7 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
         const { isFenced, why, principals } = fence.describe(now, topic)
         return compact([
           unrestored.get(topic),
-          !isFenced && `no fence: ${why}`,
+          !isFenced && `kdr cannot keep clients out: ${why}`,
           principals.length > 0 && `allowed to write: ${joinTruncated(principals)}`,
         ]).join('; ')
       }

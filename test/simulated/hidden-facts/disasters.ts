@@ -13,6 +13,7 @@ import { DEFAULT_VERIFY_THRESHOLDS, type VerifyOptions } from '../../../src/scen
 import { buildVerifyRunbook } from '../../../src/scenarios/verify/runbook.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { composeTopicAbandon, killRebuild, openLoss } from '../abandon-topics-setup.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complete-loss-setup.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
@@ -169,6 +170,18 @@ const FURTHER_DISASTERS: readonly Disaster[] = [
     await shop.backUp()
     await shop.break('recreate-topic')
     return (await shop.compose(topicScenario)).deps
+  }),
+  ...(['keep', 'delete'] as const).map((topics) =>
+    fromRun(`a rebuild is abandoned with --topics ${topics}`, async () => {
+      const loss = await openLoss(true)
+      return (await composeTopicAbandon(loss, await killRebuild(loss, 'find-written-topics'), { topics })).deps
+    }),
+  ),
+  fromRun('a producer writes during an abandon with --topics delete', async () => {
+    const loss = await openLoss(false)
+    const { deps } = await composeTopicAbandon(loss, await killRebuild(loss, 'load-data'), { topics: 'delete' })
+    const observe: typeof deps.observe = (...given) => loss.write('people').then(() => deps.observe(...given))
+    return { ...deps, observe }
   }),
   fromRun('a group runs on the standby', async () => {
     const pair = await (await new SimPair().warmUp()).losePrimary()

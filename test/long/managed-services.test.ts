@@ -104,5 +104,5 @@ it('does not mistake missing permissions on Apache Kafka for the limits of a man
   expect(doctor.code).not.toBe(0)
   expect(flattenOutput(doctor)).toContain('DESCRIBE')
   expect(flattenOutput(doctor)).not.toContain('which node is missing')
-  expect(flattenOutput(doctor).match(/skipped \w+/g)).toEqual(['skipped Platform'])
+  expect(flattenOutput(doctor).match(/skipped \w+/g)).toEqual(['skipped Platform', 'skipped Reading'])
 })

@@ -56,7 +56,7 @@ describe('batches that a restore must re-encode', () => {
   it('warns that zstd batches will be written as gzip only if this Node.js version cannot write zstd', async () => {
     const stored = listStoredPartitions(await chainOf({ start: 0n }), ['orders'])
     expect(describeZstdFallback(stored, true)).toBeNull()
-    expect(describeZstdFallback(stored, false)).toMatch(/2 partitions .* become gzip/)
+    expect(describeZstdFallback(stored, false)).toMatch(/2 partitions, .* restored with gzip/)
     expect(describeZstdFallback([{ ...stored[0]!, segments: [] }], false)).toBeNull()
     expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(
       /^in 1 partition, .* restored with gzip/,

@@ -16,7 +16,7 @@ it('the result of a drill shows the duration of each phase that took a second or
     '',
     '✘ DRILL FAILED: single-broker',
     'Recovery  recovered',
-    'Time      3 s     write test records',
+    'Phases    3 s     write test records',
     '          11.9 s  recover: restore',
     '✘ 3 records are lost',
   ])

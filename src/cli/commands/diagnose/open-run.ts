@@ -135,7 +135,12 @@ export const findOpenRun = (
   // colleague's journal may just lack the end.
   const stateWithoutEnd = lock === null && summary.shared?.copy?.complete !== false ? 'crashed' : 'unknown'
   const state = summary.finished === null ? stateWithoutEnd : 'stopped'
-  const isRepairedSince = newest?.run !== summary.run && hasVerifiedRecovery(newest?.finished ?? null)
+  // A restore that has worked again after the repair was stopped for another reason, maybe on purpose.
+  const isRepairedSince =
+    newest !== null &&
+    newest.run !== summary.run &&
+    hasVerifiedRecovery(newest.finished) &&
+    computeIdleTime(newest, now) <= computeIdleTime(summary, now)
   const hadOutage = needsRunningServers(summary) && (isRepairedSince || advisesServerRepair(summary))
   return {
     id: summary.run,

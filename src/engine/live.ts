@@ -486,8 +486,11 @@ const performWrite = async (
 ): Promise<void> => {
   // Check first that no colleague has taken the run over.
   await context.deps.sharing?.confirm('change')
+  // The confirmation may itself be the late renewal, after which the guards must run again.
+  const wasExpired = context.lock.isExpired?.() === true
   await context.lock.confirm?.()
-  if (await waitForLockRenewal(context)) throw new RenewedLateError()
+  if ((await waitForLockRenewal(context)) || wasExpired) throw new RenewedLateError()
+  throwIfInterrupted(context)
   const startedAt = context.deps.ports.clock.monotonic()
   recordIntent(context, step, key, approved)
   await actOnce(context, step, key, approved.target)

@@ -6,7 +6,8 @@ import { pick } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { advise, type Message } from '../model/advice.ts'
 import { raceAbort } from '../ports/async.ts'
-import { minutes } from '../units.ts'
+import { poll } from '../ports/retry.ts'
+import { minutes, seconds } from '../units.ts'
 import { describeRefusal, runGuards } from './approval.ts'
 import { createReadWorld, type RunContext } from './context.ts'
 import { encodeJournalValue } from './journal-values.ts'
@@ -15,6 +16,14 @@ import { buildPreview } from './preview.ts'
 import { isWriteStep, type Step } from './step.ts'
 
 const UNDO_TIMEOUT_MS = minutes(3)
+/** Long enough for the next renewal of the lock after one lost answer. */
+const RENEWAL_TIMEOUT_MS = seconds(15)
+
+/** Throws if the lock is lost. */
+const isLockExpired = ({ lock }: RunContext): boolean => {
+  lock.check()
+  return lock.isExpired?.() === true
+}
 
 /** Runs one undo. Returns null if the change is gone, and otherwise the reason why it stays. */
 const runUndoStep = async (context: RunContext, step: Step): Promise<Message | null> => {
@@ -34,6 +43,14 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
   if (!('target' in resolution)) return 'blocked' in resolution ? resolution.blocked : resolution.unknown
   if (context.hasDeclinedStart) return 'it would start what you have declined to start'
 
+  await context.lock.confirm?.()
+  await poll(deps.ports.clock, () => isLockExpired(context), {
+    until: (isExpired) => !isExpired,
+    every: seconds(1),
+    timeout: RENEWAL_TIMEOUT_MS,
+    signal,
+  })
+
   const [{ target }, now] = [resolution, await survey()]
   if (now.target.identity !== past.identity) return `kdr no longer sees ${past.identity}`
   const { refused } = runGuards(step, now, target, [])
@@ -41,9 +58,7 @@ const runUndoStep = async (context: RunContext, step: Step): Promise<Message | n
 
   const eventFields = { step: step.id, key: `${step.id}[undo]`, title: step.title, effect: step.effect }
   await deps.sharing?.confirm('change')
-  await context.lock.confirm?.()
-  context.lock.check()
-  if (context.lock.isExpired?.()) return 'kdr could not renew its lock'
+  if (isLockExpired(context)) return 'kdr could not renew its lock'
   journal.show({ type: 'step.started', ...eventFields, why: step.why })
   const preview = buildPreview(deps, step, target)
   recordIntent(context, step, eventFields.key, { target, preview, effect: step.effect })

@@ -102,9 +102,9 @@ describe('diagnosis of client problems on three brokers', () => {
     for (let round = 0; round < 20; round += 1) {
       await producer.writeValues('events', ['more'])
       const diagnosis = await diagnose(sandbox, flags)
-// On a busy machine the controller does log this error, and kdr is right to show it.
-const findings = diagnosis.clients.filter(({ text }) => !text.includes('Exceptionally slow controller event'))
-diagnoses.push({ ...diagnosis, clients: findings })
+      // On a busy machine the controller does log this error, and kdr is right to show it.
+      const findings = diagnosis.clients.filter(({ text }) => !text.includes('Exceptionally slow controller event'))
+      diagnoses.push({ ...diagnosis, clients: findings })
     }
     const notes = [{ kind: 'idle-group-outside-log', names: ['abandoned-early', 'abandoned-late'] }]
     expect(diagnoses).toMatchObject(diagnoses.map(() => ({ verdict: 'healthy', clients: notes, notSeen: [] })))

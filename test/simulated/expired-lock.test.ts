@@ -58,6 +58,48 @@ it('asks for its lock right before a change, and so notices a takeover between t
   expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
 })
 
+/** A recovery whose lock has other functions than usual. */
+const composeWithLock = async (functions: { confirm: () => Promise<void>; isExpired?: () => boolean }) => {
+  const simulation = openSimulation()
+  await simulation.faults.inject('kill-broker', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  const { deps } = withExpiringLock(composeRun(simulation).deps, 0, false)
+  const acquire: typeof deps.lock.acquire = async (...args) => ({ ...(await deps.lock.acquire(...args)), ...functions })
+  return { simulation, deps: { ...deps, lock: { ...deps.lock, acquire } } }
+}
+
+it('reads the cluster again if the confirmation before a change is itself the late renewal', async () => {
+  const calls: string[] = []
+  const isExpired = () => calls.includes('expired') && !calls.includes('renewed')
+  const confirm = async () => void (isExpired() && calls.push('renewed'))
+  const { simulation, deps } = await composeWithLock({ confirm, isExpired })
+  simulation.state.hooks.hangs = (call) => {
+    calls.push(call)
+    return false
+  }
+  // The lock expires after the last guards, while kdr asks the store.
+  const askStore = async (before: string) => void (before === 'change' && calls.push('expired'))
+  const sharing = {
+    store: 'store',
+    lost: NO_ABORT,
+    begin: () => {},
+    lockClusterIds: () => {},
+    confirm: askStore,
+    end: async () => {},
+  }
+  const result = await executeRun({ ...deps, sharing })
+  expect(result.exit, result.why).toBe('ok')
+  expect(calls.slice(calls.indexOf('renewed'), calls.indexOf('platform.start'))).toContain('platform.members')
+})
+
+it('begins no change after a Ctrl-C during the confirmation of its lock', async () => {
+  const ctrlC = new AbortController()
+  const { simulation, deps } = await composeWithLock({ confirm: async () => ctrlC.abort() })
+  const result = await executeRun({ ...deps, interrupt: { signal: ctrlC.signal, cause: () => 'SIGINT' } })
+  expect(result.outcome).toBe('stopped')
+  expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
+})
+
 it('gives up after five minutes without a renewal', async () => {
   const { result, starts } = await recoverWithExpiry('step.started', minutes(60))
   expect(starts).toEqual([])

@@ -57,6 +57,7 @@ it('a restore reads all partitions and log directories only in the steps that ne
     'check-target',
     'find-clients',
     'create-topics',
+    'note-topic-ids',
     'preserve-offsets',
     'load-data',
     'report-restore',

@@ -3,6 +3,7 @@
 
 import type { NewestBackupFinder } from '../backup/choose/newest-logs.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
+import { refuseSupersededRun } from '../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import {
   type Outline,
@@ -245,7 +246,6 @@ export const loadRunbook = async (
 ): Promise<Runbook<RecoveryOptions>> => {
   const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery, subject, rebuilds } = scenario
   const steps = await scenario.steps(sources)
-  const restores = (rebuilds || subject === 'topic') && (await import('../backup/restore/past-restores.ts'))
   return {
     id,
     title,
@@ -261,7 +261,7 @@ export const loadRunbook = async (
     ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
-    ...(restores && { checkOtherRuns: restores.refuseSupersededRun }),
+    ...((rebuilds || subject === 'topic') && { checkOtherRuns: refuseSupersededRun }),
     outline: scenario.outline,
     steps,
   }

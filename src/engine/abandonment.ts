@@ -9,6 +9,7 @@ import type { RunStore } from '../ports/run-store.ts'
 import { type JournalLine, readJournal } from './journal.ts'
 import { isHarmlessEffect } from './step.ts'
 
+export const KEEP_TOPICS_ID = 'abandon-keep-topics'
 export const TOPIC_CHOICES = ['keep', 'delete'] as const
 export type TopicChoice = (typeof TOPIC_CHOICES)[number]
 
@@ -27,6 +28,7 @@ interface AbandonAttempt {
   readonly id: string
   readonly options: AbandonOptions
   readonly hasChanged: boolean
+  readonly hasKeptTopics: boolean
   readonly isFinished: boolean
 }
 
@@ -50,6 +52,7 @@ export const readAbandonAttempt = (lines: readonly JournalLine[]): AbandonAttemp
     id: first.run,
     options: options as unknown as AbandonOptions,
     hasChanged: lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect)),
+    hasKeptTopics: lines.some((line) => line.type === 'step.intent' && line.step === KEEP_TOPICS_ID),
     isFinished: lines.some((line) => line.type === 'run.finished' && line.outcome === 'abandoned'),
   }
 }
@@ -91,7 +94,9 @@ export const findAbandonment = (
   )
   const last = closing.at(-1)
   if (last === undefined) return null
-  const topics = closing.findLast(({ options }) => options.topics !== null)?.options.topics ?? null
+  const lastChoice = closing.findLast(({ options }) => options.topics !== null)?.options.topics ?? null
+  // Kept topics are open to clients, and no later choice takes that back.
+  const topics = closing.some(({ hasKeptTopics }) => hasKeptTopics) ? 'keep' : lastChoice
   return { by: last.id, isFinished: last.isFinished, topics, runs: closing.map(({ id }) => id) }
 }
 

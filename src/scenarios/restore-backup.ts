@@ -41,7 +41,7 @@ import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-confi
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
-import { saveUnknownRecords } from '../steps/restore/unknown-records.ts'
+import { protectUnknownRecords } from '../steps/restore/unknown-records.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
 import { LOOK, VERIFY } from './phases.ts'
@@ -86,6 +86,7 @@ export const buildRestoreRunbook = (
   const getChainOpener = cacheChainOpener(source)
   // kdr reads only the state of the topics that the restore needs. They are known only once `steps` has been called.
   let topics: () => readonly string[] | null = () => null
+
   return {
     id: RESTORE_RUNBOOK_ID,
     title: 'Restore a backup',
@@ -140,6 +141,7 @@ const wireRestore = (
   // as verified.
   const advanceAllToVerified = (world: ReadWorld) =>
     stages.next(world, { to: 'verified', topics: restoresData(restore) ? listPlannedTopics(restore) : [] })
+  const unknownRecords = protectUnknownRecords(guarded, openStore ?? NO_SCENARIO_SOURCES.openStore)
 
   const tasks = {
     chooseBackup: chosenBackup.step,
@@ -148,9 +150,9 @@ const wireRestore = (
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
     deleteReplacedTopics: [
-      saveUnknownRecords(guarded, openStore ?? NO_SCENARIO_SOURCES.openStore),
+      unknownRecords.save,
       unmanageTopics(guarded),
-      deleteReplacedTopics(guarded),
+      deleteReplacedTopics(guarded, unknownRecords.requireSaved),
     ],
     createTopics: [
       createRestoredTopics(guarded),

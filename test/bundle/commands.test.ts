@@ -142,7 +142,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`runs show ${KILLED}`, 0, 'Single broker failure on rel'],
   [`runs report ${KILLED}`, 0, 'Lessons learned'],
   [`runs handover ${KILLED}`, 0, 'kafka2 was killed'],
-  [`runs abandon ${KILLED} --close-only --dry-run`, 0, 'would be closed'],
+  [`runs abandon ${KILLED} --close-only --take-over ${KILLED} --dry-run`, 0, 'would be closed'],
   [`runs resume ${KILLED} ${CONFIG} --cluster down`, 2, 'recovers rel, not down'],
   ['backup verify latest --store backups --level record --relist', 0, 'decoded 1,222 records'],
   ['backup verify latest --store backups --workers 1', 0, 'intact'],

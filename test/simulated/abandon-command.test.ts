@@ -1,6 +1,9 @@
 // `kdr runs abandon` on the command line, and what the other commands advise afterwards.
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, it } from 'vitest'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { UNFINISHED_RUNS, unpackReleasedSamples } from '../released/release-samples.ts'
 import { useCommandLine } from './command-line.ts'
 
 const openCommandLine = useCommandLine()
@@ -82,6 +85,20 @@ it('refuses a run that still works, and only closes one whose cluster was replac
   await run(4, 'runs abandon --close-only')
   expect((await run(0, 'runs abandon --close-only --allow change')).text).toMatch(/NOT UNDONE.*kafka\d/)
   expect((await run(0, 'runs list')).text).not.toContain('resume')
+})
+
+it('closes the unfinished run of another machine only with --take-over', async () => {
+  const { kdr, store } = openCommandLine()
+  const { run } = UNFINISHED_RUNS['7d68559']
+  const samples = unpackReleasedSamples('7d68559')
+  cpSync(join(samples.folder, 'runs', run), join(store, '../laptop/kdr/runs', run), { recursive: true })
+  samples.remove()
+  const journal = join(store, '../laptop/kdr/runs', run, 'journal.ndjson')
+  const [started = ''] = readFileSync(journal, 'utf8').split('\n')
+  writeFileSync(journal, `${started.replace(/"host":"[^"]*"/, '"host":"elsewhere"')}\n`)
+  const close = `runs abandon ${run} --close-only --allow change`
+  expect(await kdr(close)).toMatchObject({ code: 8, text: expect.stringContaining(`--take-over ${run}`) })
+  expect(await kdr(`${close} --take-over ${run}`)).toMatchObject({ code: 0 })
 })
 
 it('has no default for the topics of an unfinished restore', async () => {

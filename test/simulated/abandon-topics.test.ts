@@ -135,6 +135,35 @@ describe('--topics delete', () => {
     await loss.expectAllRecords()
   })
 
+  it('leaves the fence of a later rebuild on a topic that the run had opened', async () => {
+    const loss = await openLoss(true)
+    const run = await killRebuild(loss, LOADED, { backup: { first: ['orders'] } })
+    await abandon(loss, run, CONFIRMED)
+    await loss.simulation.write.restore.deleteTopics(['orders'], NO_ABORT)
+    await killRebuild(loss, LOADED)
+    const fence = listAcls(loss)
+    expect(fence.map(({ resourceName }) => resourceName)).toContain('orders')
+    const { exit, why } = await abandon(loss, run, CONFIRMED)
+    expect([exit, listAcls(loss)], why).toEqual(['ok', fence])
+  })
+
+  it("leaves a topic whose opening a colleague's incomplete journal lacks", async () => {
+    const loss = await openLoss(true)
+    const run = await killRebuild(loss, LOADED, { backup: { first: ['people'] } })
+    const { find } = loss.simulation.store
+    const journal = find(run).read()
+    const lines = journal.lines.slice(
+      0,
+      journal.lines.findLastIndex((line) => line.includes('"step":"first-load-data"')),
+    )
+    const shared = { store: 'shared', lock: null, copy: { by: 'ann@other', complete: false, diverged: false } }
+    const copy = { ...find(run), shared, read: () => ({ ...journal, lines }) }
+    Object.assign(loss.simulation.store, { find: (id: string) => (id === run ? copy : find(id)) })
+    const { toDo, why } = await abandon(loss, run, CONFIRMED)
+    expect(listTopics(loss), why).toEqual(['people'])
+    expect(toDo).toContain('the journal is incomplete')
+  })
+
   it('leaves the topics that a client has created, before the restore or since', async () => {
     const loss = await openLoss(false)
     const run = await killRebuild(loss, LOADED, { client: onceAt('check-target', () => loss.write('orders')) })

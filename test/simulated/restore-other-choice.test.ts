@@ -5,6 +5,7 @@ import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { readRunSummary } from '../../src/report/history.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { readNamedCopies } from './abandon-topics-setup.ts'
 import {
   type ChangeOfMind,
   type Choice,
@@ -190,6 +191,28 @@ describe('after `kdr runs abandon --topics keep`', () => {
       )
       expect(records).toEqual([...(old ?? []), expect.stringContaining('key-9000')])
     },
+  )
+})
+
+it.each(['resume', 'new run'])('deletes a kept topic only with a complete copy, which a %s makes', async (next) => {
+  const { lost, run } = await openStopped()
+  await lost.abandon(run, 'keep')
+  await lost.abandon(run, 'delete')
+  expect((await finish(lost.rebuild('retained'), 'refused')).hint).not.toContain('backup create')
+
+  const compose = () => lost.backupRestore('retained', { topics: ['orders'], existing: 'recreate' })
+  const deps = compose()
+  const ask: typeof deps.approver.ask = async (gate, ...rest) => {
+    if (gate.effect === 'delete') await produceSampleRecords(lost.getSimulation(), 'orders', 0, 9000, 1, 1)
+    await lost.getSimulation().clock.sleep(600_000)
+    return deps.approver.ask(gate, ...rest)
+  }
+  const first = await executeRun({ ...deps, approver: { ...deps.approver, ask } })
+  expect(first.why).toContain('orders has 1 unsaved record')
+  const toDo = listToDos(await finish(compose(), 'ok', next === 'resume' ? first.run : undefined))
+  await expectOrders(lost, 'retained')
+  expect(await readNamedCopies({ simulation: lost.getSimulation(), store: lost.store }, toDo, 'orders')).toContain(
+    'key-9000',
   )
 })
 

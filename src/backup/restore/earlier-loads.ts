@@ -78,8 +78,7 @@ const adviseOnConflict = (restore: PastRestore, options: RestoreOptions, topics:
   if (abandoned?.isFinished === false)
     return advise`finish abandoning it with ${kdrNext('runs', 'resume', abandoned.by)}, then run this command again`
   if (abandoned !== null)
-    return advise`stop the clients of these topics, and save their records with
-      ${kdr('backup', 'create', ...topics.flatMap((topic) => ['--topic', topic]))}. Then replace them:
+    return advise`stop the clients of these topics. This command then saves their records, and replaces them:
       ${formatReplacement(
         options,
         topics.map((topic) => topic.slice(options.topicPrefix?.length ?? 0)),
@@ -160,7 +159,8 @@ const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic,
   if (!differs) return next.isRebuild && isOpen && live.content !== 'whole' ? 'in-use' : 'usual'
   if (next.options.existing === 'recreate')
     return isOpen && (restore.isFinished || !live.losesOffsets) ? 'usual' : 'replace'
-  if (!isOpen && next.isRebuild && isDiscarded(restore)) return 'save-and-replace'
+  const mayBeOpen = isOpen || (restore.mayLackLines && !live.hasLoadMarker)
+  if (!mayBeOpen && next.isRebuild && isDiscarded(restore)) return 'save-and-replace'
   if (!isOpen || (!isClosed(restore) && restore.supersededBy === null)) return 'refuse'
   return next.isRebuild ? 'other-choice' : 'usual'
 }
@@ -196,15 +196,21 @@ export const judgeEarlierLoads = (
     return needsAbandon ? [{ run: restore.run, topics: left }] : []
   })
   const toSave = new Set(listNames('save-and-replace'))
+  const replaced = new Set([...listNames('replace'), ...toSave])
+  const isRecreated = ({ name, role, content }: JudgedTopic): boolean =>
+    replaced.has(name) ||
+    (!next.isRebuild && next.options.existing === 'recreate' && role === 'selected' && content === 'unexpected')
   const unknownOrigin = owners.flatMap(({ live, owner }) =>
     toSave.has(live.name) ||
+    // Clients may have written to a topic that an abandon has kept or spared.
+    (isRecreated(live) && (isAbandonedLoad(owner) || isOfUnknownOrigin(restores, live))) ||
     (live.content === 'unexpected' && live.hasLoadMarker && (owner === undefined || isOfUnknownOrigin(restores, live)))
       ? [{ topic: live.name, id: live.id }]
       : [],
   )
   const earlier: EarlierLoads = { otherChoice: listNames('other-choice'), leftovers, unknownOrigin }
   const known = new Set(judged.map(({ name }) => name))
-  return { earlier, known, replaced: new Set([...listNames('replace'), ...toSave]), inUse: listNames('in-use') }
+  return { earlier, known, replaced, inUse: listNames('in-use') }
 }
 
 /** Returns the refusal of `kdr recover topic` if its topic has records of an unfinished restore with other choices. */
@@ -220,6 +226,9 @@ export const refuseTopicRecovery = (
 
 export const isUnfinishedLoad = ({ restore, topic, hasRecords }: TopicOwner): boolean =>
   hasRecords && !restore.isFinished && topic.state !== 'open'
+
+const isAbandonedLoad = (owner: TopicOwner | undefined): boolean =>
+  owner !== undefined && owner.restore.abandoned !== null && owner.topic.state !== 'open'
 
 /** Whether the only restores that loaded this incarnation were given up in order to start again. */
 export const hasUnfinishedLoad = (restores: readonly PastRestore[], id: string): boolean => {

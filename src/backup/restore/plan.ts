@@ -166,6 +166,8 @@ interface RestorePlanInput extends RestoreCostInput {
   readonly keepsClientWrites?: boolean
   /** The topics that an unfinished restore with other choices has loaded. kdr never continues in them. */
   readonly loadedOtherwise?: ReadonlySet<string>
+  /** The topics that kdr saves before it deletes them. */
+  readonly savedFirst?: ReadonlySet<string>
 }
 
 /**
@@ -623,7 +625,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       notRestored: [...notRestored, ...deletedSinceRestore, ...shortened],
       notes: compact([
         ...space.notes,
-        describeUnsavedRecords(topics),
+        describeUnsavedRecords(topics.filter(({ target }) => !input.savedFirst?.has(target))),
         ...formatExpiryNotes(input, topics, expiring),
         ...deletedSinceRestore.map(({ what, why }) => advise`${what}: ${why}`),
         shortened.length > 0 && describeShortenedPartitions(shortened.length),

@@ -52,6 +52,7 @@ export const readAbandonedRun = (
     id,
     folder: store.find(id).path,
     lines,
+    mayLackLines: store.find(id).shared?.copy?.complete === false,
     changes: readRemainingChanges(store, id, lines),
     healthUrls: new Map(applications.map(({ name, health }) => [name, health])),
     readAgain,

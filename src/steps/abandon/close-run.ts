@@ -14,6 +14,8 @@ export interface AbandonedRun {
   readonly healthUrls: ApplicationHealthUrls
   /** Its journal, as the command has read it before it took the lock. */
   readonly lines: readonly JournalLine[]
+  /** Whether the run may have done more than its journal shows, as with a colleague's copy. */
+  readonly mayLackLines: boolean
   readonly readAgain: () => readonly JournalLine[]
   /** Reads the journals of all known runs of these scenarios. */
   readonly readRuns: (scenarios: readonly string[]) => readonly (readonly JournalLine[])[]

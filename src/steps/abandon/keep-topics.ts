@@ -11,6 +11,7 @@ import {
   hasUnlimitedRetention,
 } from '../../backup/restore/topic-configs.ts'
 import { compact, groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
+import { KEEP_TOPICS_ID } from '../../engine/abandonment.ts'
 import { act, perform, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
@@ -40,7 +41,6 @@ import {
   type AbandonedRestore,
   findRestoredTopics,
   isChangedByRun,
-  KEEP_TOPICS_ID,
   listTopicNames,
   type RestoredTopic,
   type RestoredTopics,

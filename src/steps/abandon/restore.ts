@@ -11,7 +11,7 @@ import {
   readRestoreRuns,
 } from '../../backup/restore/restore-run.ts'
 import { unique } from '../../collections.ts'
-import { readAbandonAttempt } from '../../engine/abandonment.ts'
+import { KEEP_TOPICS_ID, readAbandonAttempt } from '../../engine/abandonment.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import type { FenceNames } from '../../judgement/client-fence.ts'
@@ -27,10 +27,9 @@ import type { FenceReceipt } from '../restore/raise-fence.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import type { AbandonedRun } from './close-run.ts'
 
-export const KEEP_TOPICS_ID = 'abandon-keep-topics'
 export const TOPIC_ASPECTS = ['partitions', 'contents', 'rights', 'registry'] as const
 
-export interface AbandonedRestore extends RestoreRun {
+export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLackLines'> {
   readonly startedAt: Instant
   readonly fence: FenceNames & FenceReceipt
   /** The topics that the run has replaced because clients came first. They may have the records of those clients. */
@@ -60,7 +59,7 @@ const readFence = (lines: readonly JournalLine[], { takenOver }: RestoreRun): Ab
 }
 
 /** Returns null if the run is no restore. The result lacks the topics that a later restore has taken over. */
-export const readAbandonedRestore = ({ id, lines, readRuns }: AbandonedRun): AbandonedRestore | null => {
+export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: AbandonedRun): AbandonedRestore | null => {
   const own = readRestoreRun(lines)
   if (own === null) return null
   const others = readRuns(RESTORE_KINDS).filter(
@@ -83,6 +82,7 @@ export const readAbandonedRestore = ({ id, lines, readRuns }: AbandonedRun): Aba
   const clients = listTargets<Pick<AbandonedRestore, 'readers'>>(lines, 'step.settled', 'find-clients').at(-1)
   return {
     ...restore,
+    mayLackLines,
     startedAt: parseInstant(lines[0]?.at ?? ''),
     fence: readFence(lines, restore),
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
@@ -107,6 +107,7 @@ export const needsTopicChoice = (restore: RestoreRun): boolean =>
 /** Why kdr does not delete a topic. */
 export const REASONS_TO_STAY = {
   opened: 'they were opened to clients',
+  'maybe-opened': 'the journal is incomplete, and they may have been opened to clients',
   'not-created': 'the restore has not created them',
   unproven: 'the journal does not prove that the restore has created them',
   registry: 'a running Schema Registry uses them',
@@ -149,6 +150,8 @@ const findReasonToStay = (
   const match = matchRunTopic(journalled, { id: live.shape.id, hasLoadMarker: isInLoadMode(live) })
   if (match === 'other') return live.shape.id === journalled.formerId ? 'untouched' : 'other'
   if (state === 'open' || restore.kept.has(name) || restore.kept.has(live.shape.id ?? name)) return 'opened'
+  if (restore.mayLackLines && !isInLoadMode(live) && !describeFenceAcls(restore.fence, now, name).isFenced)
+    return 'maybe-opened'
   if (origin !== 'created') return 'not-created'
   if (match === 'unknown') return 'unproven'
   const isUsed = refuseRegistryTopic(now, name, '') !== null && explainUnfenced(restore, now, name) !== null

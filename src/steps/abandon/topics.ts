@@ -184,8 +184,12 @@ const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
   }
   // The run may have ended while it lifted the fence of a verified topic.
   const isAllOpen = choice === null && opened.topics.length > 0
+  const stillOpen = {
+    topics: opened.topics.filter((topic) => !takenOver.has(topic)),
+    groups: opened.groups.filter((group) => !waiting.has(group)),
+  }
   // After a later restore of a whole backup, no rebuild follows that would lift the fence of a deleted topic.
-  const finished = completedBy === undefined ? opened : { ...completedBy.opened, includesLeftovers: true as const }
+  const finished = completedBy === undefined ? stillOpen : { ...completedBy.opened, includesLeftovers: true as const }
   return liftLeftoverFence('abandon-lift-fence', () => (choice === 'keep' || isAllOpen ? all : finished))
 }
 

@@ -510,6 +510,7 @@ export const resolveRestorePlan = async (
     emptyTopics: emptySchemaTopics,
     keepsClientWrites: isRebuild,
     loadedOtherwise: loads.replaced,
+    savedFirst: new Set(isRebuild ? [] : loads.earlier.unknownOrigin.map(({ topic }) => topic)),
     // After a rebuild, retention stays suspended where restored records would otherwise expire at once.
     keepOld: getRebuiltContents !== null && !options.restoreRetention,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,

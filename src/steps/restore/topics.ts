@@ -14,6 +14,7 @@ import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
+import type { WriteWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
 import {
@@ -89,8 +90,14 @@ const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepP
   return { state: 'not-started', detail: `${joinTruncated(left, 3)} still exist` }
 }
 
-export const deleteReplacedTopics = (restore: RestoreContext): Step =>
-  act<RestoreTopicsTarget>({
+/** `requireSaved` throws unless a topic with records of unknown origin has a complete copy. */
+export const deleteReplacedTopics = (
+  restore: RestoreContext,
+  requireSaved?: (world: WriteWorld, topic: string, signal: AbortSignal) => Promise<void>,
+): Step => {
+  const needsCopy = (name: string): boolean =>
+    requireSaved !== undefined && restore.plan.value().earlier.unknownOrigin.some(({ topic }) => topic === name)
+  return act<RestoreTopicsTarget>({
     id: 'delete-topics',
     title: 'Delete the topics that the backup replaces',
     brief: true,
@@ -121,15 +128,21 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
     preview: ({ topics }, commands) => ({
       sentence: `delete ${plural(topics.length, 'topic')} with all records: ${joinTruncated(topics, 10)}`,
       changes: compact([
-        'their records are lost for good; kdr creates the topics again from the backup',
-        describeUnsavedRecords(getTopicPlans(restore, { topics })),
+        topics.some(needsCopy)
+          ? `only the records of ${joinTruncated(topics.filter(needsCopy))} stay in a saved copy; kdr creates the topics again from the backup`
+          : 'their records are lost for good; kdr creates the topics again from the backup',
+        describeUnsavedRecords(getTopicPlans(restore, { topics: topics.filter((topic) => !needsCopy(topic)) })),
       ]),
       commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
-    act: (world, { topics }, signal) => world.change.restore.deleteTopics(topics, signal),
+    act: async (world, { topics }, signal) => {
+      for (const topic of topics.filter(needsCopy)) await requireSaved?.(world, topic, signal)
+      await world.change.restore.deleteTopics(topics, signal)
+    },
     expect: (now, target) => projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), () => null),
     done: checkTopicsDeleted,
   })
+}
 
 /** Returns the settings that a topic is created with: those for the load, or the final ones if no data follows. */
 export const getInitialTopicConfigs = (restore: RestoreContext, { load, final }: TopicRestorePlan) =>

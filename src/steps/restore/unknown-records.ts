@@ -3,28 +3,36 @@
 
 import { isGapBackupFault } from '../../backup/format/manifest.ts'
 import { loadManifestPair } from '../../backup/read/read-archive.ts'
+import { listSavedEnds } from '../../backup/recover/client-writes.ts'
 import { adviseOnCopy } from '../../backup/recover/saved-copies.ts'
-import { joinTruncated } from '../../collections.ts'
-import { createReceipt, perform, type Step } from '../../engine/step.ts'
+import { groupBy, joinTruncated } from '../../collections.ts'
+import { createReceipt, perform, type Receipt, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
+import { advise, kdr } from '../../model/advice.ts'
+import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
-import { saveCopy } from '../data/replace-topic.ts'
+import { countUnsaved, readExtentsBeforeDeletion, saveCopy } from '../data/replace-topic.ts'
 import { protectStep, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
 
 interface SavedRecords {
   readonly name: string
   readonly records: number
+  /** The offset up to which the copy has every record of each partition. */
+  readonly topics: readonly { readonly topic: string; readonly ends: readonly bigint[] }[]
 }
 
-export const saveUnknownRecords = (restore: RestoreContext, openStore: RecoveryStoreOpener): Step => {
-  const saved = createReceipt<SavedRecords>()
-  return perform<{ readonly topics: readonly string[] }, SavedRecords>({
+const saveUnknownRecords = (
+  restore: RestoreContext,
+  openStore: RecoveryStoreOpener,
+  saved: Receipt<SavedRecords>,
+): Step =>
+  perform<{ readonly topics: readonly string[] }, SavedRecords>({
     id: 'save-unknown-records',
     receipt: saved,
     title: 'Save the records of unknown origin',
     brief: true,
-    why: 'Without the journal of the earlier restore, kdr cannot tell its records from those of clients.',
+    why: 'kdr cannot tell the records of the earlier restore from those of clients.',
     effect: 'probe',
     ...protectStep(restore),
     budget: { expected: minutes(1), deadline: hours(24) },
@@ -46,10 +54,27 @@ export const saveUnknownRecords = (restore: RestoreContext, openStore: RecoveryS
       const { manifest } = await loadManifestPair((await openStore()).store, name, signal)
       if (manifest.partitions.some(({ gaps }) => gaps.some(isGapBackupFault)))
         throw new KdrError(`the copy ${name} lacks records, so kdr deletes nothing`, { code: 'records-unsaved' })
-      return { name, records }
+      const byTopic = [...groupBy(manifest.partitions, ({ topic }) => topic)]
+      return { name, records, topics: byTopic.map(([topic, rows]) => ({ topic, ends: listSavedEnds(manifest, rows) })) }
     },
     followUps: ({ topics }) =>
       saved.value === undefined ? [] : [adviseOnCopy({ name: saved.value.name, topics }, restore.options.store)],
     summary: ({ name, records }) => `${plural(records, 'record')} saved as ${name}`,
   })
+
+/** Returns the step that saves the records, and the check that must come right before their topics are deleted. */
+export const protectUnknownRecords = (restore: RestoreContext, openStore: RecoveryStoreOpener) => {
+  const saved = createReceipt<SavedRecords>()
+  const requireSaved = async (world: WriteWorld, topic: string, signal: AbortSignal): Promise<void> => {
+    const planned = restore.plan.value().earlier.unknownOrigin.find((each) => each.topic === topic)
+    const live = await readExtentsBeforeDeletion(world, topic, signal)
+    if (live === null || live.id !== planned?.id || world.hasSettled('delete-topics')) return
+    const unsaved = countUnsaved(live, saved.value?.topics.find((each) => each.topic === topic)?.ends ?? [])
+    if (unsaved > 0)
+      throw new KdrError(`${topic} has ${plural(unsaved, 'unsaved record')}, so kdr does not delete it`, {
+        code: 'records-unsaved',
+        hint: advise`stop the producers of ${topic} and end their transactions. Then ${kdr('runs', 'resume')} saves it again`,
+      })
+  }
+  return { save: saveUnknownRecords(restore, openStore, saved), requireSaved }
 }

@@ -9,6 +9,7 @@ import { isRunFinal } from '../../../../engine/run-state.ts'
 import { loadRunState } from '../../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/advice.ts'
+import type { RunStore } from '../../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary } from '../../../../report/history.ts'
 import { getRunKind } from '../../../../report/journal-summary.ts'
 import { readAbandonedRun } from '../../../../scenarios/abandon/read-run.ts'
@@ -68,6 +69,14 @@ const requireAbandonable = ({ run, started, finished, copyOf }: RunSummary): voi
     throw usageError(`run ${run} has finished, and kdr undoes no repair`, kdr('runs', 'show', run), 'run-finished')
 }
 
+/** Reads a run that may be abandoned, and then the attempts to abandon it. */
+const readWithAttempts = (store: RunStore, run: string): readonly RunSummary[] => {
+  const past = readRunSummary(store, run)
+  requireAbandonable(past)
+  const attempts = listAbandonAttempts(store).filter(({ options }) => options.run === run)
+  return [past, ...attempts.map(({ id }) => readRunSummary(store, id))]
+}
+
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   // Parse these flags only for their errors, so that a typo is reported before the cluster is opened.
   parseForcedGuards(invocation)
@@ -86,8 +95,9 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const earlierRuns = attempts.map(({ id }) => id)
   const abandoned = readAbandonedRun(history.store, past.run)
   if (closeOnly) {
-    const runs = [past, ...earlierRuns.map((id) => readRunSummary(history.store, id))]
-    return closeWithoutCluster(invocation, runs, abandoned, {
+    const readAgain = async () =>
+      readWithAttempts((await findUnfinishedRun({ ...invocation, args: [past.run] })).history.store, past.run)
+    return closeWithoutCluster(invocation, readWithAttempts(history.store, past.run), readAgain, abandoned, {
       run: past.run,
       earlierRuns,
       topics: null,

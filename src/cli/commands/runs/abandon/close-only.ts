@@ -17,14 +17,28 @@ import { createCommandRunId, openCommandJournal } from '../../../run/command-jou
 import { isProcessRunning, type LocalState, openLocalState } from '../../../wiring/world.ts'
 import type { AbandonInvocation } from './execute.ts'
 
-const requireStopped = async ({ run, state, lines, shared }: RunSummary, { actor }: LocalState): Promise<void> => {
+/** `closing` is the run to close. Taking it over also covers the earlier attempts to abandon it. */
+const requireStopped = async (
+  { run, state, lines, shared }: RunSummary,
+  { actor }: LocalState,
+  closing: string,
+  takeOver: string | undefined,
+): Promise<void> => {
   const last = lines.findLast(isLineType('run.started', 'run.resumed'))?.actor
   const worksHere = state === 'unfinished' && last?.host === actor.host && (await isProcessRunning(last.pid))
+  const who = `${last?.user}@${last?.host}, pid ${last?.pid}`
   if (worksHere || shared?.lock?.alive === true)
-    throw new KdrError(`run ${run} still works (${last?.user}@${last?.host}, pid ${last?.pid})`, {
+    throw new KdrError(`run ${run} still works (${who})`, {
       code: 'locked',
       exit: 'locked',
       hint: 'stop that kdr with Ctrl-C first',
+    })
+  const mayWork = shared?.lock ? shared.lock.alive === 'unknown' : state === 'unfinished' && last?.host !== actor.host
+  if (mayWork && takeOver !== closing && takeOver !== run)
+    throw new KdrError(`kdr cannot see from here whether run ${run} still works (${who})`, {
+      code: 'locked',
+      exit: 'locked',
+      hint: advise`make sure that it has stopped, then run ${kdr('runs', 'abandon', closing, '--close-only', '--take-over', closing)}`,
     })
 }
 
@@ -43,13 +57,14 @@ const askApproval = async (invocation: AbandonInvocation, gate: AskedGate, clust
 export const closeWithoutCluster = async (
   invocation: AbandonInvocation,
   runs: readonly RunSummary[],
+  readAgain: () => Promise<readonly RunSummary[]>,
   { id, changes }: AbandonedRun,
   options: AbandonOptions,
 ): Promise<ExitName> => {
   const { terminal } = invocation
-  const { dryRun = false, reason } = invocation.options
+  const { dryRun = false, reason, takeOver } = invocation.options
   const local = await openLocalState(invocation.env)
-  for (const each of runs) await requireStopped(each, local)
+  for (const each of runs) await requireStopped(each, local, id, takeOver)
 
   const cluster = runs[0]?.started?.cluster ?? ''
   const left = changes.flatMap(({ kind, items }) =>
@@ -65,6 +80,8 @@ export const closeWithoutCluster = async (
 
   if (!dryRun) {
     const answer = await askApproval(invocation, gate, cluster)
+    // Someone may have resumed the run during the question.
+    for (const each of await readAgain()) await requireStopped(each, local, id, takeOver)
     const mode = canAskOperator(invocation) ? 'interactive' : 'scripted'
     const start = { run, scenario: ABANDON_RUNBOOK_ID, title: 'Abandon a run', cluster, options, mode } as const
     const journal = openCommandJournal(local, terminal, () => {}, { ...start, actor: local.actor })

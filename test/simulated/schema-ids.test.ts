@@ -248,7 +248,7 @@ describe('schemas in backups', () => {
     const { deps } = composeRestore(openSimulation({ registries: 2 }), store, { name: await backUp(source, store) })
     const ask: typeof deps.approver.ask = async (gate, ...rest) => ({
       ...(await deps.approver.ask(gate, ...rest)),
-      approved: !gate.text.join().includes('to _schemas'),
+      approved: !gate.text.join().includes('in topic _schemas'),
     })
     expect(summarize(await executeRun({ ...deps, approver: { ask } }))).toMatchObject(toIncomplete(/5 saved schemas/))
   })

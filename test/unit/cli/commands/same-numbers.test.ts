@@ -51,6 +51,14 @@ const listSteps = (text: string, pattern: RegExp): readonly string[] => {
 
 const SCREEN_HEADING = /^\[(?<number>\d+)\/(?<total>\d+)\] (?<title>.*)$/gm
 
+/** Expands each line of steps without news, if it begins with the title of its first step. */
+const listScreenSteps = (screen: string, steps: readonly string[]): readonly string[] =>
+  [...screen.matchAll(/^\[(\d+)(?:-(\d+))?\/(\d+)\] (.*)$/gm)].flatMap(([, first, last = first, total, text]) => {
+    const named = steps.slice(Number(first) - 1, Number(last))
+    const line = `${first}/${total} ${text}`
+    return [':', ';', ','].some((mark) => line.startsWith(`${named[0]}${mark}`)) ? named : [line]
+  })
+
 const showRun = async (deps: RunDeps<unknown>, run: string): Promise<string> => {
   const folder = createFileRunStore(path.join(kdr.home, 'state', 'kdr')).create(run)
   writeFileSync(path.join(folder.path, 'journal.ndjson'), `${deps.store.find(run).read().lines.join('\n')}\n`)
@@ -67,7 +75,7 @@ it.each(CASES)(
 
     const deps = (await each.compose()) as RunDeps<unknown>
     const dryRun = await transcribeDryRun(deps)
-    expect(listSteps(dryRun.lines.join('\n'), SCREEN_HEADING)).toEqual(steps)
+    expect(listScreenSteps(dryRun.lines.join('\n'), steps)).toEqual(steps)
 
     const { lines, events, result } = await transcribeRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
@@ -77,15 +85,14 @@ it.each(CASES)(
     expect(numbers).not.toContain(0)
     expect(numbers).toEqual(numbers.toSorted((a, b) => a - b))
 
-    // A run leaves out the steps that have nothing to show, but none that changes something.
+    // A step that changes something has a heading of its own.
     const changing = events.flatMap((event) =>
       event.type === 'step.intent' && !isHarmlessEffect(event.effect) ? [steps[(event.number ?? 0) - 1]] : [],
     )
     expect(changing.length).toBeGreaterThan(0)
     for (const screen of [lines.join('\n'), await showRun(deps, result.run)]) {
-      const shown = listSteps(screen, SCREEN_HEADING)
-      expect(shown).toEqual(steps.filter((step) => shown.includes(step)))
-      expect(shown).toEqual(expect.arrayContaining(changing))
+      expect(listScreenSteps(screen, steps)).toEqual(steps)
+      expect(listSteps(screen, SCREEN_HEADING)).toEqual(expect.arrayContaining(changing))
     }
 
     const summary = readRunSummary(deps.store, result.run)

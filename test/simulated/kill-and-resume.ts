@@ -61,12 +61,14 @@ const KILL_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
  */
 const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[], isFirstCase: boolean): readonly number[] => {
   const types = lines.map((line) => (JSON.parse(line) as { readonly type: string }).type)
+  // A run without effects has no other lines to offer.
+  const takesEachType = isFirstCase || !types.includes('step.intent')
   return types.flatMap((type, at) => {
     const isFirstOfType = types.indexOf(type) === at
     const isChosen =
       KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type)
         ? kind === 'after' || isFirstOfType
-        : isFirstCase && isFirstOfType
+        : takesEachType && isFirstOfType
     return isChosen ? [at + 1] : []
   })
 }

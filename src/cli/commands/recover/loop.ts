@@ -109,14 +109,15 @@ const describeState = ({ diagnosis, survey }: DiagnosedState): Message =>
 /** Starts or resumes the recovery that the loop asks for. Returns its exit and its events. */
 const runRecovery = async (
   session: LoopSession,
-  { scenario, broker, resume, takeOver }: RecoveryRequest,
+  { scenario, broker, resume, takeOver, isRestore }: RecoveryRequest,
   state: ViewedState,
 ) => {
   const { invocation, recover, documents } = session
   const { terminal } = invocation
   // The loop writes one JUnit report for all runs, so the single run must not write its own.
   const { junit: _, maxStarts: _size, parallelPods: _policy, ...options } = invocation.options
-  const starts = pickStartFlags(resolveScenario(scenario), invocation.options)
+  // A restore starts no groups of brokers, and a plain one has no scenario.
+  const starts = isRestore ? { words: [], options: {} } : pickStartFlags(resolveScenario(scenario), invocation.options)
   const { run, mirror, survey } = state.view
   const recoverWords = [
     'recover',

@@ -28,9 +28,9 @@ export const RESTORE_KINDS = ['complete-loss', 'restore-backup', 'topic'] as con
 const STATES = ['planned', 'deleted', 'prepared', 'loading', 'loaded', 'written', 'verified', 'open'] as const
 
 export interface RunTopic {
-  /** Its name in the cluster. */
+  /** The name in the cluster. */
   readonly name: string
-  /** It is null until the run has noted it, in journals of kdr 0.5.0 and older, and on a Kafka without topic ids. */
+  /** Null until the run has noted the id, in journals of kdr 0.5.0 and older, and on a Kafka without topic ids. */
   readonly id: string | null
   /** The id of the topic of this name that the run replaces, or null. */
   readonly formerId: string | null
@@ -47,7 +47,7 @@ export interface RunTopic {
 
 /** The choices that decide which records a restore loads into a topic. */
 export interface RecordChoices {
-  /** It is null for the recovery of a topic that needs only the topic's own saved copy. */
+  /** Null for the recovery of a topic that needs only the topic's own saved copy. */
   readonly backup: string | null
   /** The digests that stand for the backup. The recovery of a topic has none, so it is compared by the name. */
   readonly digests: readonly string[]

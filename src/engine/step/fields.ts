@@ -31,7 +31,7 @@ export interface StepBasics<T> {
   readonly resolve: (world: ReadWorld) => Promise<StepResolution<T>>
   readonly budget: {
     readonly expected: Millis
-    /** Only for work that may show no progress for longer than the default stall timeout. */
+    /** Set this only for work that may show no progress for longer than the default stall timeout. */
     readonly deadline?: Millis
     /** The deadline is meant for a small cluster, and grows for a large one. See timeouts.ts. */
     readonly scalesWithCluster?: true

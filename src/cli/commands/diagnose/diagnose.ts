@@ -170,7 +170,7 @@ const WATCH_INTERVAL_MS: Millis = seconds(5)
  * delay.
  */
 const LOCK_TIMEOUT_MS: Millis = seconds(1)
-/** Only a run that has left something which the survey does not show costs this time. */
+/** kdr spends this time only if a run has left a change that the survey does not show. */
 const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
 
 /**

@@ -42,6 +42,13 @@ const listStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] 
 const listIntactStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] =>
   listStartKeys(lab, lab.platform === 'docker' && lab.mode === 'zookeeper' ? ids.toReversed() : ids)
 
+/** Lists the actions that bring back a lost quorum. On Kubernetes, kdr first reads the disks that no pod mounts. */
+const listLostQuorumKeys = (lab: TestLab, stoppedIds: readonly number[]): readonly string[] => [
+  ...(lab.platform === 'kubernetes' ? ['look-at-quorum-claims'] : []),
+  ...listIntactStartKeys(lab, stoppedIds),
+  'canary',
+]
+
 /** Expects a recovery during which every broker keeps running and acknowledges records. */
 const expectQuorumRecovery = async (lab: TestLab): Promise<readonly NdjsonEvent[]> => {
   const snapshotBrokers = async () => {
@@ -72,7 +79,7 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
 
   it('starts the stopped quorum nodes one after the other', async () => {
     const lab = getLab()
-    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listIntactStartKeys(lab, NODE_IDS), 'canary'])
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual(listLostQuorumKeys(lab, NODE_IDS))
   })
 
   it('does not treat "imok" from a ZooKeeper server without a leader as proof of quorum', async ({ skip }) => {
@@ -86,7 +93,7 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
       return [...(answers?.values() ?? [])].some((answer) => answer.known && answer.value.includes('imok'))
     })
     expect(await runDiagnose(lab)).toMatchObject({ verdict: 'zookeeper' })
-    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listIntactStartKeys(lab, [2, 3]), 'canary'])
+    expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual(listLostQuorumKeys(lab, [2, 3]))
   })
 
   it('starts only the node that is down, if the others have quorum', async () => {

@@ -154,8 +154,9 @@ describe('the recovery of a ZooKeeper ensemble on Kubernetes that has lost all i
         'ndjson',
       ]),
     )
+    // No broker has a pod now, so the first step reads their disks. ZooKeeper has no volume claim left to read.
     expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual([
-      'look-at-stopped',
+      'look-at-broker-claims[brokers]',
       'place-snapshot',
       ...STARTS,
     ])

@@ -64,9 +64,9 @@ const watchTask = (context: RunContext, step: Step, ended: AbortSignal): Step =>
 
   const work = async <World extends ReadWorld, T>(world: World, run: (watched: World) => Promise<T>): Promise<T> => {
     outage.signal.throwIfAborted()
-    const survey: World['survey'] = async (aspects) => {
+    const survey: World['survey'] = async (...asked) => {
       outage.signal.throwIfAborted()
-      return world.survey(aspects)
+      return world.survey(...asked)
     }
     const reportProgress = (update: ProgressUpdate): void => {
       noteProgress(update)

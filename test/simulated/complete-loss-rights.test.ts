@@ -1,4 +1,5 @@
 // What of a lost cluster was in no file: SCRAM users, quotas and settings that were changed on running brokers.
+
 import { expect, it } from 'vitest'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../src/backup/restore/options.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -6,6 +7,7 @@ import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
 import { getDisasters } from './disasters.ts'
+import { hide, missAnswers } from './missed-answers-setup.ts'
 import { backUpSimulation, dumpAllPartitions, openSourceCluster } from './restore-setup.ts'
 
 const mechanisms = [{ mechanism: 'SCRAM-SHA-512', iterations: 8192 }]
@@ -75,4 +77,11 @@ it('names a broker setting that Kafka refuses, and restores the other settings',
   ).toMatchObject({
     detail: '1 setting restored; NOT SET: num.io.threads of all brokers: INVALID_CONFIG',
   })
+})
+
+it('recreates the users although the first answer about them is missed', async () => {
+  const loss = await lostWith({})
+  const { deps } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
+  await missAnswers(deps, ['restore-users'], hide('rights'), 1)
+  expect(loss.simulation.state.security.users).toEqual([{ user: 'alice', mechanisms }])
 })

@@ -1,10 +1,13 @@
 // Disturbs one call to a port in the recovery of a scenario's usual fault, and compares the run with an undisturbed one.
+
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { interceptRequests, type RequestInterceptor } from '../../src/ports/intercept.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
 import { seconds } from '../../src/units.ts'
+import { parseAcl } from './authorizer.ts'
+import type { Simulation } from './simulation.ts'
 import { openUsualFault } from './usual-runs.ts'
 
 export const FIVE_SCENARIOS = ['single-broker', 'multi-broker', 'zookeeper', 'schema-registry', 'complete-loss']
@@ -29,8 +32,32 @@ const REQUEST_TIMEOUT_MS = seconds(30)
 
 const noAnswer = () => new KdrError('the connection was reset', { code: 'broker-unreachable' })
 
+const RIGHTS = {
+  acls: [parseAcl('ALLOW User:app ALL TOPIC *')],
+  users: [{ user: 'alice', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 8192 }] }],
+  quotas: [{ entity: [{ type: 'user', name: 'alice' }], values: { producer_byte_rate: 1_000_000 } }],
+}
+
+/** The changes that must happen exactly as often as in an undisturbed run. The others are judged by their result. */
+const COUNTED_CHANGES = ['start', 'stop', 'scale', 'recreate', 'create-topic', 'delete-topic', 'move-aside', 'wipe']
+
+const isOwnTopic = (name: string) => /^_*kdr/.test(name)
+
+const describeEnd = ({ world, state: { topics, security } }: Simulation): readonly string[] => {
+  const changes = world.effects.flatMap(({ by, what, target }) =>
+    by === 'kdr' && COUNTED_CHANGES.includes(what) && !isOwnTopic(target) ? [`${what} ${target}`] : [],
+  )
+  return [
+    ...changes.map((change) => `${change} ${changes.filter((other) => other === change).length} times`),
+    ...[...topics.values()].flatMap(({ name, configs }) => (isOwnTopic(name) ? [] : `${name}: ${[...configs].sort()}`)),
+    ...(security.acls?.keys() ?? []),
+    ...security.quotas.keys(),
+    ...security.passwords.keys(),
+  ]
+}
+
 const play = async (id: string, disturbed?: DisturbedCall) => {
-  const { simulation, deps } = await openUsualFault(ALL_SCENARIOS.find((each) => each.id === id)!)
+  const { simulation, deps } = await openUsualFault(ALL_SCENARIOS.find((each) => each.id === id)!, { rights: RIGHTS })
   const calls: Call[] = []
   let task = { id: '', isProbe: false }
   let silence = { port: '', until: 0 }
@@ -67,13 +94,10 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
     await simulation.clock.sleep(seconds(60))
     result = await executeRun(watched, result.run)
   }
-  const nodeChanges = simulation.world.effects.filter(
-    ({ by, what }) => by === 'kdr' && ['start', 'stop'].includes(what),
-  )
   // A disturbance takes time, so the run may miss its RTO.
   const outcome = result.exit === 'breached' ? 'ok' : result.exit
-  const ending = `${outcome}, ${result.rpoRecords} lost, ${simulation.world.lost().length} gone, ${nodeChanges.length} starts and stops`
-  return { calls, ending, why: result.why }
+  const ending = `${outcome}, ${result.rpoRecords} lost, ${simulation.world.lost().length} gone`
+  return { calls, ending, facts: describeEnd(simulation), why: result.why }
 }
 
 /** Lists each distinct call of each task with each disturbance. `seed` chooses among the repetitions of a call. */
@@ -95,8 +119,14 @@ export const planDisturbances = async (id: string, seed: number) => {
   const listDifferences = async (chosen: readonly DisturbedCall[]): Promise<string[]> => {
     const differences: string[] = []
     for (const each of chosen) {
-      const { ending, why } = await play(id, each)
-      if (ending !== usual.ending) differences.push(`${each.task}: ${each.name} ${each.how}: ${ending}: ${why}`)
+      const { ending, facts, why } = await play(id, each)
+      const changed = [
+        ...(ending === usual.ending ? [] : [`${ending}: ${why}`]),
+        ...usual.facts.flatMap((fact) => (facts.includes(fact) ? [] : `not ${fact}`)),
+        ...facts.filter((fact) => !usual.facts.includes(fact)),
+      ]
+      if (changed.length > 0)
+        differences.push(`${each.task}: ${each.name} ${each.how}: ${changed.slice(0, 3).join('; ')}`)
     }
     return differences
   }

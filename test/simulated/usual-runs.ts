@@ -1,4 +1,5 @@
 // The usual fault of each runbook on a simulated cluster, with the run that recovers from it.
+
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type Scenario } from '../../src/scenarios/scenario.ts'
@@ -10,10 +11,11 @@ import { getDisasters } from './disasters.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { SimPair } from './pair.ts'
 import { composeRestore } from './restore-setup.ts'
+import type { SimulationOptions } from './simulation.ts'
 
-export const openUsualFault = async (entry: Scenario) => {
+export const openUsualFault = async (entry: Scenario, lostCluster: Partial<SimulationOptions> = {}) => {
   if (entry.rebuilds === true) {
-    const cluster = await openBackedUpCluster({ mode: 'kraft' })
+    const cluster = await openBackedUpCluster({ mode: 'kraft', ...lostCluster })
     await cluster.simulation.clock.sleep(minutes(6))
     getDisasters(cluster.simulation).loseEverything()
     await cluster.simulation.clock.sleep(seconds(30))

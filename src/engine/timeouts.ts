@@ -18,7 +18,7 @@ export const hasProgressMeasure = ({ measure, left, activity }: ProgressMeasure)
  */
 export const createProgressDetector = (): ((progress: ProgressMeasure) => boolean) => {
   const lowest = new Map<string, number>()
-  let lastActivity: string | undefined
+  const activities = new Set<string>()
   const isNewLow = (unit: string, left: number): boolean => {
     const lowestSoFar = lowest.get(unit)
     if (lowestSoFar !== undefined && left >= lowestSoFar) return false
@@ -29,9 +29,9 @@ export const createProgressDetector = (): ((progress: ProgressMeasure) => boolea
   return ({ measure, left, activity }) => {
     const hasMeasureAdvanced = measure !== undefined && isNewLow(`of ${measure.unit}`, measure.total - measure.done)
     const hasLeftShrunk = left !== undefined && isNewLow('left', left)
-    const hasActivityChanged = activity !== undefined && lastActivity !== undefined && activity !== lastActivity
-    lastActivity = activity ?? lastActivity
-    return hasMeasureAdvanced || hasLeftShrunk || hasActivityChanged
+    const isNewActivity = activity !== undefined && activities.size > 0 && !activities.has(activity)
+    if (activity !== undefined) activities.add(activity)
+    return hasMeasureAdvanced || hasLeftShrunk || isNewActivity
   }
 }
 

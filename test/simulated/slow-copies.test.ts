@@ -132,6 +132,27 @@ describe.each(['zookeeper', 'kraft'] as const)(
   },
 )
 
+it.each([
+  ['single-broker', singleBrokerRunbook],
+  ['multi-broker', multiBrokerRunbook],
+])('%s gives up on a broker that loads the same logs again and again', async (_, scenario) => {
+  const simulation = openSimulation({ topics: [ORDERS], faults: { slowStart: { by: hours(2), times: 1 } } })
+  const { state, clock, faults } = simulation
+  await faults.inject(scenario === singleBrokerRunbook ? 'kill-broker' : 'kill-two', {}, NO_ABORT)
+  await clock.sleep(seconds(30))
+  state.hooks.hangs = (call) => {
+    const first = simulation.world.effects.find(({ by, what }) => by === 'kdr' && what === 'start')
+    const node = [1, 2, 3].map((id) => state.broker(id)).find((each) => each?.name === first?.target)
+    const count = Math.floor(clock.now() / minutes(2)) % 3
+    const line = `Completed load of Log(dir=/data/orders-0) with 1 segments in 8ms (${count}/60 completed in /data)`
+    if (call === 'platform.members') node?.log.push(`[${new Date(clock.now()).toISOString()}] INFO ${line}`)
+    return false
+  }
+  const { why } = await executeRun(composeRun(simulation, { scenario, pace: PACE }).deps)
+  expect(why).toContain('/60 completed')
+  expect(state.time.now()).toBeLessThan(hours(1))
+})
+
 describe('a reassignment that the operator has started', () => {
   /** Broker 4 is lost, and the operator has started to move one partition `to` other brokers. */
   const moving = async (to: readonly number[]) => {

@@ -121,7 +121,7 @@ export interface StepProgress {
   readonly left?: number
   /** The time left, if the step knows it. */
   readonly remaining?: Millis
-  /** If nothing can be counted: a text that changes while the work goes on. */
+  /** If nothing can be counted: a text that says how far the work is. Only one that is new counts as progress. */
   readonly activity?: string
   /** Set if waiting longer cannot help: the step fails at once with this reason. */
   readonly fatalReason?: Message

@@ -35,14 +35,17 @@ export interface BrokerArrivals extends ArrivalWatch {
 
 /** Creates the watch for one run. It is not journalled, because a resume waits for each broker again. */
 export const watchArrivals = (): BrokerArrivals => {
-  const lastProgress = new Map<number, { readonly at: Instant; readonly activity: string | undefined }>()
+  const lastProgress = new Map<number, { readonly at: Instant; readonly activities: Set<string | undefined> }>()
   const failures = new Map<number, 'exited' | 'overdue'>()
 
   const isOverdue = (now: Survey, broker: number, { state, activity }: StepProgress): boolean => {
     const last = lastProgress.get(broker)
-    if (last !== undefined && state !== 'done' && (activity === undefined || activity === last.activity))
+    if (last !== undefined && state !== 'done' && (activity === undefined || last.activities.has(activity)))
       return state === 'under-way' && now.brokers.known && now.takenAt - last.at >= REJOIN_TIMEOUT_MS
-    lastProgress.set(broker, { at: now.takenAt, activity })
+    lastProgress.set(broker, {
+      at: now.takenAt,
+      activities: (last?.activities ?? new Set<string | undefined>()).add(activity),
+    })
     return false
   }
 

@@ -61,12 +61,17 @@ const MAX_EXITS = 3
 export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined =>
   node && (findExitCause(node) ?? valueForDisplay(node.signals, []).at(-1)?.line)
 
-/**
- * Returns the broker's newest log line about the loading of its logs, as a sign of progress. After a crash, that may
- * take hours.
- */
-export const findLogRecoveryActivity = ({ signals }: ClusterNode): { readonly activity?: string } =>
-  omitUndefined({ activity: valueOrSafeChoice(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
+const findLogRecoveryLine = ({ signals }: ClusterNode): string | undefined =>
+  valueOrSafeChoice(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line
+
+/** A loading broker's position, without the time and the thread of its line. So a restart repeats the same positions. */
+const LOAD_POSITION_PATTERN = /(?:Log(?:Loader)? partition=|Completed load of|Recovering|Attempting recovery)[^"]*/
+
+/** Returns how far the broker has loaded its logs, as a sign of progress. After a crash, that may take hours. */
+export const findLogRecoveryActivity = (node: ClusterNode): { readonly activity?: string } => {
+  const line = findLogRecoveryLine(node)
+  return omitUndefined({ activity: line?.match(LOAD_POSITION_PATTERN)?.[0] ?? line })
+}
 
 /**
  * Returns a sentence if the node has started with another broker id than expected, and otherwise null. That happens
@@ -134,7 +139,7 @@ export const checkBrokerRejoined = (
   const detail =
     recovery.activity === undefined
       ? compact([`waiting for ${name} to register`, describeRepeatedError(node)]).join('; ')
-      : `${name} is loading its logs: ${recovery.activity}`
+      : `${name} is loading its logs: ${findLogRecoveryLine(node)}`
   return { state: 'under-way', detail, ...recovery }
 }
 

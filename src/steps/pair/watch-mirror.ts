@@ -150,9 +150,11 @@ export const watchMirror = async (
     const evidence = (hasCopied && 'copies') || (runs ? 'runs' : 'none')
 
     // The waiting time starts again whenever `activity` changes: when the mirror has copied more of what is due, or,
-    // once it has caught up, when there is other evidence that it runs.
+    // once it has caught up, when there is other evidence that it runs. A failed measurement changes nothing.
     const activity = obstacle === undefined ? evidence : String(sumBy(behind, ({ got }) => got))
-    if (activity !== lastChange.activity) lastChange = { activity, since: getPair(now).endedAt }
+    const hasAdvanced =
+      typeof measuredOrError === 'string' ? lastChange.activity === '' : activity !== lastChange.activity
+    if (hasAdvanced) lastChange = { activity, since: getPair(now).endedAt }
     const waited = getPair(now).endedAt - lastChange.since
     if (obstacle === undefined && waited >= WATCH_MS[evidence]) return { hasCopied }
     if (waited >= STALL_TIMEOUT_MS)

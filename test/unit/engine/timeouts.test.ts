@@ -61,6 +61,12 @@ describe('a step that waits', () => {
     })
   })
 
+  it('does not count an activity that starts over as progress', async () => {
+    expect(await waited((minute) => under({ activity: `log ${Math.min(minute, 99) % 4}` }))).toMatchObject({
+      after: 13,
+    })
+  })
+
   it('times out at its deadline if the step reports no measurable progress', async () => {
     const { result, after } = await waited((minute) => under({ detail: `minute ${minute}` }))
     expect(result).toMatchObject({ why: expect.stringMatching(/^not done within 10 min/) })

@@ -84,10 +84,10 @@ const listKafkaSources = (survey: Survey): readonly AnswerSource[] => {
   const quorum = coordination.known ? coordination.value.quorum : coordination
   const live = listLiveBrokers(survey)
   // A platform that times out uses up the time that the survey has for Kafka.
-  const canAnswerAll =
-    !isUnknownBecause(survey.members, 'timeout') &&
-    !isAnyNodeDown(survey) &&
-    live.some(({ reachable }) => isKnownTrue(reachable))
+  const canAnswer = !isUnknownBecause(survey.members, 'timeout') && live.some(({ reachable }) => isKnownTrue(reachable))
+  // Every live broker knows the partitions. The other facts may be on a broker that is down.
+  const isExpected = (fact: (typeof BROKER_FACTS)[number]) =>
+    canAnswer && (!isAnyNodeDown(survey) || (fact === 'partitions' && asksOnlyLiveBrokers(survey)))
   return [
     {
       name: 'quorum',
@@ -110,14 +110,30 @@ const listKafkaSources = (survey: Survey): readonly AnswerSource[] => {
         name,
         kind: 'kafka-request',
         hasAnswered: survey[name].known,
-        isSilent: canAnswerAll && mayStillCome(survey[name]),
+        isSilent: mayStillCome(survey[name]) && isExpected(name),
       }),
     ),
   ]
 }
 
+const areAllBrokersDown = ({ members }: Pick<Survey, 'members'>): boolean =>
+  members.known && !members.value.some((node) => node.roles.includes('broker') && mayRun(node))
+
+/** The cluster that the clients leave is expected to answer only in a planned move. */
+const listPairSources = ({ pair }: Survey): readonly AnswerSource[] =>
+  pair?.isPlanned
+    ? (['members', 'applications', 'contents', 'rights'] as const).map((fact) => ({
+        name: `${fact} of ${pair.from.cluster}`,
+        kind: 'other',
+        hasAnswered: pair.source[fact].known,
+        isSilent: mayStillCome(pair.source[fact]),
+        isDown: isAnyNodeDown(pair.source) && areAllBrokersDown(pair.source),
+      }))
+    : []
+
 export const listAnswerSources = (survey: Survey): readonly AnswerSource[] => [
   ...listKafkaSources(survey),
+  ...listPairSources(survey),
   { name: 'platform', kind: 'other', hasAnswered: survey.members.known, isSilent: hasMissedPlatform(survey) },
   ...PLATFORM_FACTS.map(
     (name): AnswerSource => ({
@@ -155,7 +171,7 @@ export const hasAnyAnswer = ({ brokers, coordination, contents, members, partiti
   partitions.known ||
   (coordination.known && isKnownFalse(coordination.value.quorum)) ||
   (brokers.known && brokers.value.some(({ logDirs }) => logDirs.known)) ||
-  (members.known && !members.value.some((node) => node.roles.includes('broker') && mayRun(node)))
+  areAllBrokersDown({ members })
 
 /** Whether the platform's own server has not answered, or only with a 5xx status. No dead node explains that. */
 export const isPlatformAway = (error: unknown): boolean =>

@@ -13,6 +13,7 @@ import { RUNBOOK_CASES } from './runbook-cases.ts'
 
 it.each([
   ['rebuild', 'ACLs and groups', ['plan-fence'], 25],
+  ['move with a size limit', 'topics of the source', ['fence-source'], 60],
   ['failback', 'topics of the source', ['replay-stranded'], 3],
   ['move with renamed topics', 'settings', ['record-cut', 'copy-topic-settings'], 12],
   ['move with a size limit', 'settings of the source', ['fence-source'], 10],

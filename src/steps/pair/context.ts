@@ -22,6 +22,7 @@ import {
   SIZE_LIMIT_KEY,
 } from '../../judgement/pair.ts'
 import type { Known } from '../../model/known.ts'
+import { mayStillCome } from '../../model/known.ts'
 import { PAIR_RECORD_TOPIC, type PairRecord, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
 import type { PairView, Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, createSharedSignal } from '../../ports/async.ts'
@@ -84,7 +85,7 @@ const reuseOrSurveyPair = async (
   // With an empty list of parts, `survey` reads nothing and returns the last survey.
   const last = await world.survey([])
   const isFresh = last.pair?.record.known === true && world.clock.monotonic() - last.pair.endedAt < REUSE_SURVEY_MS
-  return isFresh ? last : world.survey(PAIR_ASPECTS, selectWanted)
+  return isFresh && !selectWanted?.(last).some(mayStillCome) ? last : world.survey(PAIR_ASPECTS, selectWanted)
 }
 
 /** Takes a new survey in which the pair's record and the selected values are known. Throws `not-seen`. */
@@ -261,7 +262,10 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
   const adapt = <World extends ReadWorld>(world: World): World => ({
     ...world,
     ...source.ports,
-    survey: async () => toSource(await surveyPair(world)),
+    survey: async (...[, selectWanted]: Parameters<ReadWorld['survey']>) =>
+      toSource(
+        await reuseOrSurveyPair(world, (now) => [getPair(now).record, ...(selectWanted?.(toSource(now)) ?? [])]),
+      ),
   })
   return {
     ...step,

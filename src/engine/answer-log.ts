@@ -26,6 +26,7 @@ export class AnswerLog {
 
   platformAwayAt: Millis = NEVER
   kafkaMissedAt: Millis = NEVER
+  gaveUpAt: Millis = NEVER
   /** The sources that have answered this run, and were not seen to be down since. */
   readonly #answered = new Set<string>()
   readonly #givenUp = new Set<string>()
@@ -66,6 +67,7 @@ export class AnswerLog {
 
   /** The run has waited in vain. Later tasks that can do without the silent sources do not wait for them again. */
   giveUp(): void {
+    this.gaveUpAt = this.#clock.monotonic()
     for (const { name } of this.#silent) {
       this.#answered.delete(name)
       this.#givenUp.add(name)

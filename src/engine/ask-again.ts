@@ -11,6 +11,7 @@ import type { ProgressUpdate, ReadWorld } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { StepFailure } from './outcome.ts'
+import { createProgressDetector } from './timeouts.ts'
 
 /**
  * How long a state may stay unclear although every running server answers. This is longer than a controller failover,
@@ -40,8 +41,11 @@ export const askAgain = async <T>(
   const { deps, world, answers } = context
   const { clock } = world
   // The first attempt may take hours, as it may read a whole backup. So the time counts from its end.
+  const { gaveUpAt } = answers
   const first = await attempt(1)
   const start = clock.monotonic()
+  // The attempt has itself just waited for the whole stall timeout.
+  if (answers.gaveUpAt > Math.max(gaveUpAt, start - settleTimeout)) return first
   const last = await poll(clock, (count) => (count === 1 ? first : attempt(count)), {
     until: (result) => {
       const question = findOpenQuestion(result)
@@ -95,11 +99,16 @@ const ATTEMPTS_IN_OUTAGE = 2
 /**
  * Returns a function that tells after each failure of one task whether kdr attempts it again without a question. It does
  * if a read or a probe of that attempt got no answer. A change without an answer may still happen, so it is not repeated.
+ * The stall timeout begins again whenever the task gets further than in any earlier attempt.
  */
 export const createRepeatRule = (context: RunContext) => {
   const { answers, world, surveyMemory } = context
   let firstFailureAt: Millis | null = null
   let failures = 0
+  const hasAdvanced = createProgressDetector()
+  context.onTaskProgress = (update) => {
+    if (hasAdvanced(update)) [firstFailureAt, failures] = [null, 0]
+  }
   return (failure: StepFailure, attemptBeganAt: Millis): boolean => {
     const { read, change } = answers.missedAt
     if (read < attemptBeganAt || change >= attemptBeganAt || failure.isSecondFailure || hasLoginFailed(context))

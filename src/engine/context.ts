@@ -296,6 +296,8 @@ export class RunContext {
   readonly passed = new Set<string>()
   /** The keys of the steps that their loop has moved to a later place. */
   readonly postponed = new Set<string>()
+  /** Gets the progress of every attempt at the current task. */
+  onTaskProgress: ReadWorld['reportProgress'] = () => {}
   /** The passed steps that have `failedReads`. Steps that share their reads have one entry. */
   readonly passedReaders = new Map<FailedReads, { readonly step: Step; readonly key: string }>()
   /**

@@ -550,8 +550,18 @@ const actOnce = async (
 }
 
 const createStepReporter = (
-  { deps, journal }: RunContext,
+  { deps, journal, onTaskProgress }: RunContext,
   step: Step,
   key: string,
   { onProgress }: Pick<StallTimeout, 'onProgress'>,
-) => createProgressReporter(deps.ports.clock, (entry) => journal.show(entry), step, key, onProgress)
+) =>
+  createProgressReporter(
+    deps.ports.clock,
+    (entry) => journal.show(entry),
+    step,
+    key,
+    (update) => {
+      onTaskProgress(update)
+      return onProgress(update)
+    },
+  )

@@ -140,6 +140,28 @@ it.each([
   expect(await resolveInSilence('platform.members', minutes(60), resolve)).toEqual({ isRead: false, minutes: 5 })
 })
 
+it('waits only once for a fact that a task first wants, and then needs', async () => {
+  const needNodes = async (world: ReadWorld) =>
+    (await wantNodes(world)).target ? { target: true } : { unknown: 'the nodes are unread' }
+  expect((await resolveInSilence('platform.members', minutes(60), needNodes)).minutes).toBe(5)
+})
+
+it.each([
+  ['again and again while it gets further', (attempt: number) => attempt, 5],
+  ['only for 5 min while it starts over', () => 1, 3],
+])('repeats a long task %s', async (_, toCount, expected) => {
+  let attempts = 0
+  const read = async ({ clock, reportProgress }: ReadWorld) => {
+    if (attempts === 5) return { target: true }
+    attempts += 1
+    reportProgress({ detail: 'reading', measure: { done: toCount(attempts), total: 9, unit: 'logs' } })
+    await clock.sleep(minutes(4))
+    return silent()
+  }
+  await resolveInSilence('', 0, read)
+  expect(attempts).toBe(expected)
+})
+
 it('does not hold an optional task up for a server that has never answered', async () => {
   const simulation = openSimulation()
   simulation.state.hooks.hangs = (call) => call === 'platform.members'

@@ -13,7 +13,7 @@ import { hasFacts } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
-import { minutes, parseInstant, seconds } from '../../units.ts'
+import { parseInstant, seconds } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import type { RestoreContext } from '../restore/context.ts'
 import {
@@ -43,7 +43,7 @@ export const findNewerFolders = (backup: string, openStore: RecoveryStoreOpener)
     id: 'find-opened-backups',
     title: 'Look for backups that were made during an earlier restore',
     why: 'They may have the only copy of what clients wrote before the cluster was lost again.',
-    budget: { expected: seconds(1), deadline: minutes(2) },
+    budget: { expected: seconds(1) },
     // The question about the loss shows the result.
     isRoutine: () => true,
     resolve: async (world) => {
@@ -99,7 +99,7 @@ export const checkBackupsContinue = (
     id: BACKUPS_STEP_ID,
     title: 'Check whether backups run again',
     why: 'Until the next backup, a second loss takes everything that clients write from now on.',
-    budget: { expected: seconds(1), deadline: minutes(2) },
+    budget: { expected: seconds(1) },
     // The ending of the run shows the result.
     isRoutine: () => true,
     resolve: async (world) => {

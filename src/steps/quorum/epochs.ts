@@ -7,7 +7,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { getHighestLeaderEpochs, listRaisedEpochs, listStaleEpochs } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
-import { valueOrSafeChoice } from '../../model/known.ts'
+import { mayStillCome, unknownAfter, valueOrSafeChoice } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import { retry } from '../../ports/retry.ts'
@@ -36,7 +36,7 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
     resolve: async (world) => {
       // Repeat the reading if a broker was too slow to answer.
       const { logs } = await surveyUntil(world, (now) => now.logs.known, {
-        aspects: EPOCH_ASPECTS,
+        survey: () => world.survey(EPOCH_ASPECTS, (now) => [now.logs]),
         timeout: RETRY_TIMEOUT_MS,
       })
       return {
@@ -114,7 +114,7 @@ const findQuorumStartTime = (now: Survey): Instant | null => {
 const compareWithZooKeeper = async (
   world: ReadWorld,
   { epochs, unseen: unreadable }: RecordedEpochs,
-  isLate: boolean,
+  isLate: () => boolean,
 ): Promise<EpochComparison> => {
   const doubtAll = (why: string): EpochComparison => ({
     inDoubt: ['every partition'],
@@ -125,7 +125,9 @@ const compareWithZooKeeper = async (
   const names = Object.keys(epochs)
   const current = await retry(world.clock, () => readZooKeeperEpochs(world, names), {
     every: seconds(1),
-    timeout: RETRY_TIMEOUT_MS,
+    timeout: COMPARISON_WINDOW_MS,
+    when: (error) => mayStillCome(unknownAfter(error, 'ZooKeeper')),
+    onWait: (error) => world.reportProgress({ detail: `looking again: ${errorMessage(error)}` }),
   }).catch(errorMessage)
   // A string is the error message of the last attempt.
   if (typeof current === 'string') return doubtAll(current)
@@ -142,7 +144,7 @@ const compareWithZooKeeper = async (
       `the surviving node had old metadata: for ${joinTruncated(stale)} the brokers knew a later leader epoch`,
     )
 
-  const raised = isLate ? listRaisedEpochs(epochs, current) : []
+  const raised = isLate() ? listRaisedEpochs(epochs, current) : []
   if (raised.length === 0)
     return {
       inDoubt: [],
@@ -167,13 +169,13 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
     budget: { expected: seconds(3) },
     resolve: async (world) => {
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
-      const now = await world.survey()
+      const now = await world.survey(undefined, ({ members, coordination }) => [members, coordination])
       const quorum = getQuorumStatus(now)
       // A dry run has only projected the quorum, and so cannot read from it.
       if (isProjected(now) || !quorum.known || quorum.value.hasQuorum !== true)
         return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)
-      const isLate = since === null || now.takenAt - since > COMPARISON_WINDOW_MS
+      const isLate = () => since === null || world.clock.now() - since > COMPARISON_WINDOW_MS
       return { target: await compareWithZooKeeper(world, recorded.value(), isLate) }
     },
     preview: () => 'compare the leader epochs of the quorum with those of the brokers',

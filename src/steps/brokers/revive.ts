@@ -254,10 +254,11 @@ const buildReviveSteps = (
   }
   const raceGuards = rivals.length === 0 ? [] : [noRaceGuard(race)]
   const guards = [...outageStartGuards(), ...raceGuards]
+  const elections = electBeforeBrokerStart(disks, broker)
   const parts = [
     uncleanCheck,
     disableUncleanElection(),
-    ...electBeforeBrokerStart(disks, broker),
+    ...elections,
     mayPostpone(reconnectBroker({ from, guards, disks })),
     mayPostpone(stopFailedBroker({ from, guards: [...deadBrokerStopGuards(), ...raceGuards], disks })),
     ...(disks.endangered().length === 0 ? [] : copyBeforeBrokerStart(disks, broker, later)),
@@ -266,11 +267,10 @@ const buildReviveSteps = (
     ...(unblockPod?.(broker) ?? []),
     mayPostpone(startFailedBroker({ from, guards, disks, arrivals, isInGroup })),
   ]
-  const done = Math.max(
-    0,
-    parts.findLastIndex(({ id }) => postponedAt.includes(id)),
-  )
-  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race))]), ...parts.slice(done)]
+  const done = parts.findLastIndex(({ id }) => postponedAt.includes(id))
+  // The brokers that have come back since the last attempt may allow an election that was not possible then.
+  const left = done < 0 ? parts : [...elections, ...parts.slice(done)]
+  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race))]), ...left]
 }
 
 export interface BrokerRevival {

@@ -115,5 +115,6 @@ it('changes nothing if a colleague has taken the lock and released it again', TI
 it('finishes the recovery if no colleague has taken the lock', TIMEOUT, async () => {
   const { result, changes } = await recoverThroughOutage(LONG_OUTAGE_MS, async () => {})
   expectRecovered(result)
-  expect(changes).toEqual(['update statefulsets/scale'])
+  // The patch removes kdr from the field managers.
+  expect(changes).toEqual(['update statefulsets/scale', 'patch statefulsets'])
 })

@@ -219,6 +219,8 @@ type DurableEntry<Word> =
       readonly loss?: LossFinding
       /** The step has found nothing that the operator must know. */
       readonly routine?: boolean
+      /** The result is bad news, although the run continues. */
+      readonly warning?: true
       /** The result as a line that needs no title. */
       readonly brief?: string
       readonly opened?: OpenedNames
@@ -227,6 +229,8 @@ type DurableEntry<Word> =
       readonly type: 'step.nothing'
       readonly why: string
       readonly declined?: true
+      /** The task may have had work, which kdr could not do. */
+      readonly warning?: true
       /**
        * In a dry run: the task has judged the state that is predicted after the earlier changes, not the present one.
        */

@@ -444,7 +444,8 @@ const resolveStep = async (
   const resolution = continueIfAllowed(last)
   if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
-    context.journal.record({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
+    const { nothing: why, warning } = resolution
+    context.journal.record({ type: 'step.nothing', step: step.id, key, why, ...(warning && { warning }) })
     context.skipped.delete(key)
     return undefined
   }

@@ -286,9 +286,10 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const deadline = step.budget.deadline ?? world.stallTimeout
   const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => deadline)
   // Resolving may take hours, for example when it reads a whole backup.
-  const resolution = continueIfAllowed(
-    await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal),
-  )
+  const answer = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
+  const resolution = continueIfAllowed(answer)
+  // A fact that a projected survey lacks is no bad news, because the real run may be able to read it.
+  const mayBeReadLater = 'unknown' in answer && rehearsal.projected !== null
   const wouldSave = rehearsal.savedFiles.slice(savedFilesBefore)
 
   if ('nothing' in resolution)
@@ -296,6 +297,7 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
       type: 'step.nothing',
       ...at,
       why: resolution.nothing,
+      ...(resolution.warning && !mayBeReadLater && { warning: true }),
       ...(rehearsal.projected !== null && { projected: true }),
     })
   // Later steps read the result of a step with `onDecided`. If it refuses before any change, there is nothing to show.

@@ -43,7 +43,7 @@ interface StepWaitRequest {
   readonly signal: AbortSignal
 }
 
-type StepResult = Pick<Spelt<StepProgress>, 'detail' | 'brief' | 'routine'>
+type StepResult = Pick<Spelt<StepProgress>, 'detail' | 'brief' | 'routine' | 'warning'>
 
 type StepWaitResult =
   | ({ readonly result: 'done'; readonly survey: Survey } & StepResult)
@@ -91,7 +91,7 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
     const elapsed = clock.monotonic() - start
 
     if (progress.state === 'done')
-      return { result: 'done', ...pick(progress, ['brief', 'routine']), detail: progress.detail, survey }
+      return { result: 'done', ...pick(progress, ['brief', 'routine', 'warning']), detail: progress.detail, survey }
     if (progress.fatalReason !== undefined)
       return {
         result: progress.secondFailure ? 'second-failure' : 'failed',
@@ -236,9 +236,10 @@ const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set([
 ])
 
 /** The fields of `step.settled` that say whether and how a screen shows the result. */
-export const classifyResult = (step: Step, target: unknown, { detail, brief, routine }: StepResult) =>
+export const classifyResult = (step: Step, target: unknown, { detail, brief, routine, warning }: StepResult) =>
   omitUndefined({
-    routine: routine ?? step.isRoutine?.(target),
+    warning: warning || undefined,
+    routine: warning ? false : (routine ?? step.isRoutine?.(target)),
     brief: brief ?? (step.brief === true ? detail : step.brief?.(target)),
   })
 

@@ -77,7 +77,9 @@ const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard
   const resolve: Step['resolve'] = async (world) => {
     const resolution = await step.resolve(world)
     // In an unplanned failover, the source's platform may be lost too. That must not hold up the failover.
-    return move.kind === 'failover' && 'unknown' in resolution ? { nothing: resolution.unknown } : resolution
+    return move.kind === 'failover' && 'unknown' in resolution
+      ? { nothing: resolution.unknown, warning: true }
+      : resolution
   }
 
   const stop = onSource(move, { ...step, title, why: 'They would go on using the side that is left.', resolve })

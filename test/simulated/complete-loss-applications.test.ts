@@ -42,7 +42,7 @@ it("reports the platform's error for an application that cannot start, and lists
   const write = { ...deps.write, platform: { ...platform, builder: { ...platform.builder, prepare } } }
   const { why } = await executeRun({ ...deps, write })
   expect(why).toContain('not back: billing: it is still stopped: no such image; STILL DOWN: proxy; start it')
-  expect(JSON.stringify(events.filter(({ type }) => type === 'step.settled'))).toContain(
+  expect(JSON.stringify(events.filter((event) => event.type === 'step.settled' && event.warning))).toContain(
     'NOT BACK: billing: no such image',
   )
 })

@@ -53,6 +53,7 @@ it('recreates the users whose passwords are configured, names the other users, a
   const settled = (step: string) => events.find((event) => event.type === 'step.settled' && event.step === step)
   expect(settled('restore-users')).toMatchObject({
     detail: '1 SCRAM login created; NOT CREATED: bob: no password for bob',
+    warning: true,
   })
   const report = settled(RESTORE_REPORT_STEP_ID) as unknown as { readonly target: RestoreReport }
   expect(report.target.notRestored.map(({ what }) => what)).toEqual(['user bob'])
@@ -76,6 +77,7 @@ it('names a broker setting that Kafka refuses, and restores the other settings',
     events.find((event) => event.type === 'step.settled' && event.step === 'restore-broker-settings'),
   ).toMatchObject({
     detail: '1 setting restored; NOT SET: num.io.threads of all brokers: INVALID_CONFIG',
+    warning: true,
   })
 })
 

@@ -47,6 +47,7 @@ export const expectScreenRules = (lines: readonly string[], events: readonly Run
 
   expect(screen).not.toMatch(/✔.*(?<!\b0 records) lost/)
   expect(text).not.toMatch(/no fence|load mode|re-encode|append \d+ record/i)
+  expect(screen).not.toMatch(/(?:✔|not needed:).*\bNOT [A-Z]/)
   expectQuietWaits(lines)
 
   const [beforeQuestions] = text.split(/Plan: |Change: |\(lose-data, on | … (?:stop|apply) /)

@@ -224,6 +224,7 @@ export class Checklist {
       case 'step.settled':
         return this.#formatResult(event)
       case 'step.nothing':
+        if (event.warning) return this.#formatEntry(style.yellow(style.warn), key, event.why)
         if (event.declined) return this.#formatEntry(style.none, key, event.why)
         if (this.#announced.has(key))
           return this.formatItem(
@@ -283,13 +284,13 @@ export class Checklist {
     const fullText = `${this.titleOf(key)}: ${detail}`
     const isRoutine = (event.routine ?? this.#routine.has(key)) && shortfalls.length === 0
     const isNews = isOwnStepKey(key) || !isHarmlessEffect(effect) || (!isRoutine && fullText !== this.#lastResult)
-    if (!isNews && !verbose && !this.#announced.has(key)) return this.formatUrgentNeeds(event)
+    if (!isNews && !event.warning && !verbose && !this.#announced.has(key)) return this.formatUrgentNeeds(event)
     this.#lastResult = fullText
 
     // A task that only reads may have found something bad, so its result gets a bullet instead of a tick.
     const isFinding = !verbose && effect === 'read' && proves === null
     const usualMark = isFinding ? style.bullet : style.green(style.ok)
-    const mark = reportsLoss(event) || this.#losing.has(key) ? style.yellow(style.warn) : usualMark
+    const mark = event.warning || reportsLoss(event) || this.#losing.has(key) ? style.yellow(style.warn) : usualMark
     const isTimed = verbose || (seconds >= MIN_SHOWN_SECONDS && (brief === undefined || !isHarmlessEffect(effect)))
     const time = isTimed ? ` ${style.dim(`(${formatDurationSeconds(seconds)})`)}` : ''
     // Show at once what the operator must do for the clients, because it cannot wait until the run ends.

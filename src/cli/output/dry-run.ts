@@ -117,7 +117,8 @@ class DryRunSteps {
   }
 
   /** Puts the label `now`, `expected` or `assumed` before a statement. */
-  #label(text: string): string {
+  #label(statement: string, isWarning = false): string {
+    const text = isWarning ? `${this.#style.yellow(this.#style.warn)} ${statement}` : statement
     if (this.#task.preview?.projected ?? this.#isProjected) return `expected: ${text}`
     return this.#assumesFailure ? `assumed: ${text}` : `${this.#style.green('now:')} ${text}`
   }
@@ -137,6 +138,8 @@ class DryRunSteps {
         return this.#formatFinding(event)
       case 'step.nothing':
         this.#isProjected ||= event.projected === true
+        if (event.warning)
+          return this.#formatLine(key, this.#label(`${this.#checklist.titleOf(key)}: ${event.why}`, true))
         return this.#terminal.verbose ? this.#formatLine(key, `nothing to do; ${this.#label(event.why)}`) : []
       case 'step.withheld':
         return this.#formatWithheld(event)
@@ -169,17 +172,24 @@ class DryRunSteps {
 
   /** Formats the result of a task that only reads, with the label `now`, `expected` or `assumed`. */
   #formatFinding(event: RunEventOfType<'step.settled'>): readonly string[] {
-    const { key, detail, brief, routine } = event
+    const { key, detail, brief, routine, warning } = event
     const { verbose } = this.#terminal
     if (routine === true && !verbose) return this.#checklist.formatUrgentNeeds(event)
     const { sentence = '', changes = [], commands = [] } = this.#task.preview?.preview ?? {}
     const isRepeated = changes.join('; ') === detail
     const details = this.#formatDetails(isRepeated ? [] : changes)
     if (!verbose)
-      return [...this.#formatLine(key, this.#label(brief ?? `${this.#checklist.titleOf(key)}: ${detail}`)), ...details]
+      return [
+        ...this.#formatLine(key, this.#label(brief ?? `${this.#checklist.titleOf(key)}: ${detail}`, warning)),
+        ...details,
+      ]
 
     const text = sentence.endsWith(detail) || detail.endsWith(sentence) ? detail : `${detail} (${sentence})`
-    return [...this.#formatLine(key, this.#label(text)), ...details, ...this.#checklist.formatCommands(commands)]
+    return [
+      ...this.#formatLine(key, this.#label(text, warning)),
+      ...details,
+      ...this.#checklist.formatCommands(commands),
+    ]
   }
 
   /** Formats a task that the dry run did not carry out. `gate` is the question that a real run would ask, if any. */

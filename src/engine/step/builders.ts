@@ -58,9 +58,16 @@ const toStep = <T, Spec extends Pick<WriteStep<T>, 'id' | 'precaution'>>(spec: S
 const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
   const step = { expect: (now: Survey) => now, ...spec, effect: 'read' }
   if (spec.summary === undefined) return toStep(step, spec.preview)
-  const { summary, preview = summary } = spec
+  const { summary, isWarning, preview = summary } = spec
   return toStep(
-    { ...step, done: (_: Survey, target: T): StepProgress => ({ state: 'done', detail: summary(target) }) },
+    {
+      ...step,
+      done: (_: Survey, target: T): StepProgress => ({
+        state: 'done',
+        detail: summary(target),
+        ...(isWarning?.(target) && { warning: true }),
+      }),
+    },
     preview,
   )
 }
@@ -83,7 +90,7 @@ export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => to
  * also does so if the step is only a test (the effect `probe`), or has `recheckOnResume`.
  */
 export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOptionalFields<T>): Step => {
-  const { summary, coverage, ...shared }: PerformSpec<T, Result> = spec
+  const { summary, isWarning, coverage, ...shared }: PerformSpec<T, Result> = spec
   const receipt: Receipt<unknown> = spec.receipt ?? createReceipt()
   const step: WriteStepSpec<T> = {
     expect: (now) => now,
@@ -98,7 +105,11 @@ export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOpt
     done: (_, target) =>
       receipt.value === undefined
         ? { state: 'not-started', detail: 'kdr has not seen it finish' }
-        : { state: 'done', detail: summary(receipt.value as Result, target) },
+        : {
+            state: 'done',
+            detail: summary(receipt.value as Result, target),
+            ...(isWarning?.(receipt.value as Result, target) && { warning: true }),
+          },
   }
   return toStep(step, spec.preview)
 }

@@ -49,6 +49,8 @@ export interface WriteStepSpec<T> extends SpecBasics<T>, StepEffect<T>, NodeEffe
 export interface InspectSpec<T> extends SpecBasics<T>, StepReports<T> {
   /** Describes the step's result. This is also the default preview. */
   readonly summary: (target: T) => Message
+  /** Whether the summary is bad news. See `StepProgress.warning`. */
+  readonly isWarning?: (target: T) => boolean
   readonly preview?: PreviewSpec<T>
   readonly done?: never
 }
@@ -86,5 +88,7 @@ export interface PerformSpec<T, Result>
   /** Receives the receipt, if later steps need to read it. */
   readonly receipt?: Receipt<Result>
   readonly summary: (receipt: Result, target: T) => string
+  /** Whether the summary is bad news. See `StepProgress.warning`. */
+  readonly isWarning?: (receipt: Result, target: T) => boolean
   readonly coverage?: (receipt: Result) => Coverage
 }

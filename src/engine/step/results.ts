@@ -10,8 +10,8 @@ import type { Effect } from './effects.ts'
 /** The answer of a step's `resolve`: its target, or the reason why it has none. */
 export type StepResolution<T> =
   | { readonly target: T }
-  /** Nothing to do, with the reason. */
-  | { readonly nothing: Message }
+  /** Nothing to do, with the reason. With `warning`, there may be work that kdr cannot do. */
+  | { readonly nothing: Message; readonly warning?: boolean }
   /** The run must not continue: the reason, and what to do instead. */
   | {
       readonly blocked: Message
@@ -115,6 +115,8 @@ export interface StepProgress {
   readonly brief?: Message
   /** With `done`: the result is the expected one, so only `-v` shows it. */
   readonly routine?: boolean
+  /** With `done`: the result is bad news, although the run continues. The screen always shows it, with `!`. */
+  readonly warning?: boolean
   /** The progress, if it can be counted. The engine estimates the remaining time from it. */
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
   /** A finer count of what is left, for example records to copy, if `measure` does not change for hours. */

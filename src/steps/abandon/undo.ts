@@ -79,7 +79,7 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
     if ('unknown' in resolution && !resolution.isFinal && !isInOutage(now)) return { unknown: resolution.unknown }
     const why = 'blocked' in resolution ? resolution.blocked : resolution.unknown
     reasons.set(rule, why)
-    return { nothing: describeKept([rule], why) }
+    return { nothing: describeKept([rule], why), warning: true }
   }
   return [{ ...step, resolve, optional: true }]
 }

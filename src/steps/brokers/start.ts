@@ -320,7 +320,10 @@ export const startFailedBroker = ({
       if (state === 'stopped' || needsNewPod(now, node)) {
         const question = findRepairQuestion(now, broker)
         if (arrivals !== undefined && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
-          return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
+          return {
+            nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}`,
+            warning: true,
+          }
 
         // Read the disks that the safety checks need. A "foreign" folder is one with the id of another topic.
         await disks.refresh(world, now, listCoStartedBrokers(now, broker))

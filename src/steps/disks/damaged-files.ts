@@ -262,7 +262,7 @@ const stopCrashLoop = (context: FileRepairContext): Step =>
       if (observed === null) return unknownNodeState(member)
       if (observed.state === 'stopped') return { nothing: `${member} does not run` }
       if (observed.node.restartPolicy !== 'crashes')
-        return { nothing: `${member} cannot be kept stopped: kdr waits for its next exit` }
+        return { nothing: `${member} cannot be kept stopped: kdr waits for its next exit`, warning: true }
       return (await isRepaired(world, now, context))
         ? { nothing: `kdr leaves ${member} running: its files are no longer damaged` }
         : { target: { member } }
@@ -371,7 +371,7 @@ const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolu
   // files since the log was written, and only a start can show that.
   return findNodeByName(now, member)?.restartPolicy === 'always' && !context.mayPostpone
     ? { blocked: because, hint }
-    : { nothing: advise`NOT REPAIRED: ${because}. To repair it: ${hint}` }
+    : { nothing: advise`NOT REPAIRED: ${because}. To repair it: ${hint}`, warning: true }
 }
 
 /** Reads the files again, and returns the damaged ones that are safe to move, or a refusal if the node cannot start. */
@@ -412,10 +412,9 @@ const resolveFilesToMove = async (
   const left = refusal === null ? [] : [`NOT MOVED: ${refusal.because}`]
   if (findings.length === 0) {
     const [unknown] = unmovable.some(({ lacksData }) => lacksData) ? left : []
-    return nothingUnless(
-      unknown === undefined ? findUnread('the quorum', [now.coordination]) : { unknown },
-      left[0] ?? 'no file is damaged any more',
-    )
+    const unread = unknown === undefined ? findUnread('the quorum', [now.coordination]) : { unknown }
+    if (unread === null && left[0] !== undefined) return { nothing: left[0], warning: true }
+    return nothingUnless(unread, 'no file is damaged any more')
   }
 
   if (observed.uid === null) await disks.refresh(world, now, listBrokersOnNodes(now, [member]))

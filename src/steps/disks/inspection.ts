@@ -202,7 +202,11 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
         return { state: 'not-started', detail: [unread, ...describeFailures(failures ?? []).slice(1)].join('; ') }
       }
       const read = members.filter((name) => !isWhollyUnread(name)).map((name) => describeDisk(now, name))
-      return { state: 'done', detail: [...read, ...describeFailures(failures)].join('; ') }
+      return {
+        state: 'done',
+        detail: [...read, ...describeFailures(failures)].join('; '),
+        warning: failures.length > 0,
+      }
     }),
     failedReads: {
       count: () => failures?.length ?? 0,

@@ -73,7 +73,11 @@ export const repairAndStartBroker = (
         logged?.damage.find !== undefined && logged.damage !== findLoggedDamage(now, firstCheck.signals())?.damage
       if (!isNewDamage || describeFullDisk(now, failedBroker.value().broker) !== null) return step.done(now, target)
       hasNewDamage = true
-      return { state: 'done', detail: `NOT BACK yet: ${member()} exited, because ${logged.damage.cause}` }
+      return {
+        state: 'done',
+        detail: `NOT BACK yet: ${member()} exited, because ${logged.damage.cause}`,
+        warning: true,
+      }
     },
   })
 

@@ -304,6 +304,7 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions
     act: async (world, input, signal) => {
       await commitUntilSettled(world, listPositions(input), input.settle, signal)
     },
+    isWarning: (_, { running }) => running.length > 0,
     summary: (_, { running }) =>
       `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,
   })

@@ -143,6 +143,7 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
       const needsSource = move.kind === 'failback' && !getPair(now).record.known
       return refuseIfDown(now, to) ?? (needsSource ? refuseIfDown(getPair(now).source, from) : null) ?? resolve(world)
     },
+    isWarning: ({ task, leftOut }) => task === 'move' && leftOut.length > 0,
     summary: ({ task, topics, leftOut }) =>
       ({
         move: `${plural(topics, 'mirrored topic')}${leftOut.length === 0 ? '' : `; NOT MIRRORED: ${joinTruncated(leftOut)}`}`,

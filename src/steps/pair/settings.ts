@@ -332,12 +332,13 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
 
       const plan = planTopicSettings(now, metadata?.topics ?? [])
       if (plan.changes.length + plan.created.length > 0) return { target: plan }
-      if (metadata === null) return { nothing: origin }
+      if (metadata === null) return { nothing: origin, warning: true }
 
       const topicsWithSettings = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
       const unknownTopics = joinTruncated(listMovedTopics(now).filter((topic) => !topicsWithSettings.has(topic)))
       return {
         nothing: unknownTopics === '' ? 'every topic has them' : `kdr does not know the settings of ${unknownTopics}`,
+        warning: unknownTopics !== '',
       }
     }),
     preview: ({ changes, created }) => ({

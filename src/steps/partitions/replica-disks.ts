@@ -607,6 +607,7 @@ export const createReplicaDisks = (
         },
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
+        isWarning: ({ hasFindings }) => hasFindings,
         summary: ({ summary }) => summary,
       })
       decisions.push(decision)

@@ -141,7 +141,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
 
       // Report the wait as done although the replicas are not in sync, so that the run goes on to the repairs.
       const detail = advise`NOT IN SYNC YET: ${stalls.length > 0 ? describeFindings(stalls) : progress.detail}`
-      return { progress: { state: 'done', detail }, repairs }
+      return { progress: { state: 'done', detail, warning: true }, repairs }
     }
 
     const detectStalls = createDetector()

@@ -142,7 +142,12 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
 
   const [first] = unreadable
   if (first === undefined)
-    return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
+    return {
+      state: 'done',
+      detail: `${text} ${formatDuration(session)} after the quorum was back`,
+      warning: true,
+      measure,
+    }
 
   const { because } = getBrokerStatus(now, first)
   const detail = `kdr cannot tell whether ${nameBrokers(unreadable, 'is', 'are')} back: ${because}`

@@ -393,7 +393,11 @@ export const startQuorumNode = (
       // A node that exits after its first start does not fail the run. The other nodes start first, and
       // `repairExitedNodes` then looks for the cause.
       if (!tried || id !== 'start-member' || progress.fatalReason === undefined) return progress
-      return { state: 'done', detail: advise`${progress.fatalReason}: kdr finds out why once the others run` }
+      return {
+        state: 'done',
+        detail: advise`${progress.fatalReason}: kdr finds out why once the others run`,
+        warning: true,
+      }
     },
   })
 }
@@ -418,7 +422,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
       if (state === 'done') return { nothing: `${member} runs` }
       return fatalReason === undefined
         ? { target: { member } }
-        : { nothing: advise`${fatalReason}: kdr finds out why once the others run` }
+        : { nothing: advise`${fatalReason}: kdr finds out why once the others run`, warning: true }
     },
     preview: (_, commands) => ({
       sentence: `wait until ${member} serves or waits for the other nodes`,
@@ -430,7 +434,11 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
       const node = findNodeByName(now, member)
       const isDamaged = node?.signals.known === true && findLoggedDamage(now, node.signals.value) !== null
       return isFirstStart && isDamaged && progress.fatalReason !== undefined
-        ? { state: 'done', detail: advise`${progress.fatalReason}: kdr checks its files once the others run` }
+        ? {
+            state: 'done',
+            detail: advise`${progress.fatalReason}: kdr checks its files once the others run`,
+            warning: true,
+          }
         : progress
     },
   })

@@ -592,7 +592,11 @@ export const startApplications = (
       const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
       const notBack = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
-      return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}` }
+      return {
+        state: 'done',
+        detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}`,
+        warning: givenUp.size > 0,
+      }
     }),
   })
 }

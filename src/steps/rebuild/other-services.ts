@@ -58,7 +58,11 @@ export const startOtherServices = (): Step => {
       if (left.length > 0) return { state: 'not-started', detail: `${left.join(', ')} has no container yet` }
 
       const failures = Array.from(errors, ([name, why]) => `; NOT STARTED: ${name}: ${why}`).join('')
-      return { state: 'done', detail: `${plural(names.length - errors.size, 'service')} started${failures}` }
+      return {
+        state: 'done',
+        detail: `${plural(names.length - errors.size, 'service')} started${failures}`,
+        warning: errors.size > 0,
+      }
     }),
   })
 }

@@ -59,7 +59,8 @@ export const createMissingUsers = (
       'Their passwords come from the configuration, because Kafka does not reveal them.',
     resolve: async (world) => {
       const existing = getAccessPart(await surveyAccess(world, 'users'), 'users')
-      if (!existing.known) return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}` }
+      if (!existing.known)
+        return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}`, warning: true }
       const missing = listMissingLogins(await read(world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
 
@@ -72,7 +73,7 @@ export const createMissingUsers = (
       const names = missing.filter(({ user }) => !withoutPassword.has(user)).map(({ name }) => name)
       const reasons = [...withoutPassword.values()]
       return names.length === 0
-        ? { nothing: `NOT CREATED: ${reasons.join('; ')}` }
+        ? { nothing: `NOT CREATED: ${reasons.join('; ')}`, warning: true }
         : { target: { names, without: reasons } }
     },
     preview: (target, commands) => ({
@@ -102,7 +103,11 @@ export const createMissingUsers = (
         return { state: 'not-started', detail: `${pending.length} of ${plural(names.length, 'SCRAM login')} missing` }
       const problems = [...without, ...refused.values()]
       const notCreated = problems.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(problems, 10)}`
-      return { state: 'done', detail: `${plural(names.length - refused.size, 'SCRAM login')} created${notCreated}` }
+      return {
+        state: 'done',
+        detail: `${plural(names.length - refused.size, 'SCRAM login')} created${notCreated}`,
+        warning: problems.length > 0,
+      }
     },
   })
 }
@@ -164,7 +169,10 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
         return { nothing: 'the backup has no broker settings: an older kdr made it' }
       const existing = getAccessPart(await surveyAccess(world, 'settings'), 'settings')
       if (!existing.known)
-        return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
+        return {
+          nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}`,
+          warning: true,
+        }
       const names = listBackedUpSettings(metadata).flatMap(({ name, value }) =>
         value === null || existing.value.has(name) ? [] : [name],
       )
@@ -197,7 +205,11 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       if (pending.length > 0)
         return { state: 'under-way', detail: `${pending.length} of ${plural(names.length, 'setting')} not set yet` }
       const notSet = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 10)}`
-      return { state: 'done', detail: `${plural(names.length - refused.size, 'setting')} restored${notSet}` }
+      return {
+        state: 'done',
+        detail: `${plural(names.length - refused.size, 'setting')} restored${notSet}`,
+        warning: refused.size > 0,
+      }
     },
   })
 }

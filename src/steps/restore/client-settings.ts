@@ -114,7 +114,8 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
       // In a dry run the cluster may not be built yet, so assume that all settings are missing.
       if (isProjected(await world.survey([]))) return { target: { settings: wanted } }
       const { missing, unreadable } = await compareClientSettings(world, wanted)
-      if (unreadable !== null) return { nothing: `they could not be read, so kdr changes none: ${unreadable}` }
+      if (unreadable !== null)
+        return { nothing: `they could not be read, so kdr changes none: ${unreadable}`, warning: true }
       return missing.length === 0 ? { nothing: 'every setting is already there' } : { target: { settings: missing } }
     },
     preview: ({ settings }, commands) => ({
@@ -135,6 +136,7 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
       const problems = [...results.flatMap(({ refusal }) => refusal ?? []), ...missing.map(describeResource)]
       return { made: accepted.length - missing.length, problems }
     },
+    isWarning: ({ problems }) => problems.length > 0,
     summary: ({ made, problems }) =>
       `${plural(made, 'change')} made${problems.length === 0 ? '' : `; NOT SET: ${joinTruncated(problems)}`}`,
   })

@@ -152,6 +152,10 @@ export const waitForOperators = (restore: RestoreContext): Step =>
           detail: 'users that nothing declares must outlast it',
           remaining: userWait - waited,
         }
-      return { state: 'done', detail: unobserved.length > 0 ? detail : 'the operators have had their turn' }
+      return {
+        state: 'done',
+        detail: unobserved.length > 0 ? detail : 'the operators have had their turn',
+        warning: unobserved.length > 0,
+      }
     },
   })

@@ -254,6 +254,7 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
         const fence = planFenceAcls({ ...toRequest(plan.value()), live, deniable: [ANY_USER], knownTopics })
         return [...live, ...fence]
       }),
+    isWarning: ({ obstacle }) => obstacle !== null || plan.value().doubt !== null,
     summary: ({ obstacle }) =>
       obstacle === null
         ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ')

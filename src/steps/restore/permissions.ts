@@ -211,7 +211,11 @@ const checkAllExist = (
   const missing = kept.filter((name) => !existing.value.has(name)).length
   if (missing > 0) return { state: 'not-started', detail: `${missing} of ${plural(names.length, noun)} missing` }
   const undeclared = kept.length === names.length ? '' : `; an operator will remove ${names.length - kept.length} more`
-  return { state: 'done', detail: plural(kept.length, `${noun} exists`, `${noun}s exist`) + undeclared }
+  return {
+    state: 'done',
+    detail: plural(kept.length, `${noun} exists`, `${noun}s exist`) + undeclared,
+    warning: kept.length < names.length,
+  }
 }
 
 export const QUOTAS_STEP_ID = 'restore-quotas'
@@ -232,7 +236,7 @@ export const createMissingQuotas = (
       const selected = quotas.flatMap(toQuotaKeys)
       const now = await world.survey(['rights'])
       const noQuotas = findLack(now, 'quotas')
-      if (noQuotas !== null) return { nothing: `this cluster has no quotas: ${noQuotas}` }
+      if (noQuotas !== null) return { nothing: `this cluster has no quotas: ${noQuotas}`, warning: selected.length > 0 }
       const existing = getAccessPart(now, 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
       const missing = selected.filter((name) => !existing.value.has(name))

@@ -410,7 +410,7 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
 
   const skip = (untried: string) => {
     result = { untried }
-    return { nothing: `not tried: ${untried}` }
+    return { nothing: `not tried: ${untried}`, warning: true }
   }
 
   const chooseTarget = async (world: ReadWorld) => {
@@ -476,7 +476,7 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
     done: () => {
       if (result === null) return { state: 'not-started', detail: 'not tried' }
       const outcome = 'untried' in result ? `not tried: ${result.untried}` : 'the plan follows what it showed'
-      return { state: 'done', detail: outcome + leftover }
+      return { state: 'done', detail: outcome + leftover, warning: 'untried' in result || leftover !== '' }
     },
   })
   return { step, result: () => result, isPending: () => isNeeded && result === null }

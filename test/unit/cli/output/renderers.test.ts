@@ -277,6 +277,17 @@ describe('the output of a run on a terminal', () => {
       for (const events of losses) expect(shown(...events)).toContain('  ! done')
     })
 
+    it('always shows a warning, and neither ticks it nor calls it not needed', () => {
+      const result = { ...settled, detail: '', brief: 'not back', warning: true } as const
+      expect(shown({ ...result, effect: 'change' })).toContain('  ! not back')
+      expect(shown({ ...result, routine: true })).toContain('  ! not back')
+
+      const nothing = { ...task, type: 'step.nothing', why: 'kdr cannot', warning: true } as const
+      const changes = [{ key: task.key, effect: 'change', sentence: 'fence' }] as const
+      const plan = { ...at(1), type: 'plan.made', done: 0, changes, endsAt: null } as const
+      for (const lines of [shown(nothing), shown(plan, nothing)]) expect(lines.at(-1)).toMatch(/! [^:]+: kdr cannot$/)
+    })
+
     it('shows the step number in the heading and in the progress line', () => {
       expect(shown({ ...settled, detail: 'it runs', brief: 'broker 2 runs' })).toEqual([
         '[3/3] Start',

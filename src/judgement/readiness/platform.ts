@@ -13,6 +13,7 @@ import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs, type Known, known, mapKnown } from '../../model/known.ts'
 import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
+import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
@@ -195,7 +196,10 @@ const checkQuorumSize = ({ survey }: ReadinessFacts): ReadinessAnswer => {
       [],
       'low',
     )
-  return passReadiness(toEvidence(votes.value, name), `${votes.value} ${name}s: ${(votes.value - 1) / 2} may fail`)
+  return passReadiness(
+    toEvidence(votes.value, name),
+    `${votes.value} ${name}s: ${votes.value - countMajority(votes.value)} may fail`,
+  )
 }
 
 /** Log recovery after a crash takes minutes on large disks: Kafka reads every segment since the last checkpoint. */

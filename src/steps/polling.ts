@@ -59,6 +59,12 @@ export const createRejoinWait = (aspects?: readonly SurveyAspect[]) => {
     })
 }
 
+/** Limits the incident's loss to acks=all if a broker is cut off from a working quorum. */
+export const recordCutOffBrokers = (world: ReadWorld, now: Survey): void => {
+  if (hasFacts(now, 'brokers') && listCutOffBrokers(now).length > 0)
+    world.incident.recordLoss(buildLossFinding('metadata', 'registrations of the brokers', { onlyAcksAll: true }))
+}
+
 type SurveyResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
 
 /** The result of the step that finds what a run has to repair, with the survey on which it is based. */
@@ -77,8 +83,7 @@ export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): 
   let before: Survey | null = null
   const resolve = async (world: ReadWorld) => {
     before = await (spec.survey?.(world) ?? world.survey())
-    if (hasFacts(before, 'brokers') && listCutOffBrokers(before).length > 0)
-      world.incident.recordLoss(buildLossFinding('metadata', 'registrations of the brokers', { onlyAcksAll: true }))
+    recordCutOffBrokers(world, before)
     return spec.judge(before, world)
   }
   return { ...decide<T>({ ...spec, resolve }), before: () => before }

@@ -16,6 +16,7 @@ import { readClientView } from '../../src/survey/client-view.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { type Millis, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
 import { changeBroker, changeNode, UNKNOWN_VALUE, withDeadBroker } from '../helpers/survey.ts'
 import { formatScreen } from './diagnose-screen.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -522,6 +523,31 @@ describe('a broker that answers', () => {
     expect(lines.join('\n')).toContain('Loss: none with acks=all')
     expect(result.exit).toBe('ok')
   })
+
+  it.each([
+    ['kraft', 'stop-controllers', true],
+    ['kraft', 'stop-controllers', false],
+    ['zookeeper', 'stop-zookeeper', true],
+    ['zookeeper', 'stop-zookeeper', false],
+  ] as const)(
+    'limits the loss line of a quorum recovery only if it stays cut off (%s, %s, %s)',
+    async (mode, fault, isCutOff) => {
+      const simulation = await openCluster(50n, { mode })
+      await simulation.faults.inject(fault, {}, NO_ABORT)
+      await simulation.clock.sleep(minutes(5))
+      const { deps } = composeRun(simulation, { scenario: quorumRunbook })
+      const node = getSimNode(simulation.state, 'kafka2')
+      const { boot } = node
+      const observe: typeof deps.observe = async (...asked) => {
+        const survey = await deps.observe(...asked)
+        return isCutOff && survey.brokers.known && node.boot === boot && node.state === 'running'
+          ? cutOff(survey)
+          : survey
+      }
+      const { lines } = await transcribeRun({ ...deps, observe })
+      expect(lines.join('\n')).toMatch(isCutOff ? /^Loss: none with acks=all/m : /^Loss: none$/m)
+    },
+  )
 })
 
 it.each([

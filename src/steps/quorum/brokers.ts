@@ -67,7 +67,7 @@ import {
 } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
-import { surveyUntil } from '../polling.ts'
+import { recordCutOffBrokers, surveyUntil } from '../polling.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =>
@@ -335,8 +335,12 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
     why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(3) },
-    resolve: async (world) =>
-      resolveDeadBrokers(await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })),
+    resolve: async (world) => {
+      const now = await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })
+      // The run has waited for the brokers to register again, so one that has not is cut off.
+      if (!isProjected(now)) recordCutOffBrokers(world, now)
+      return resolveDeadBrokers(now)
+    },
     summary: ({ dead }) =>
       dead.length === 0
         ? 'every broker is back'

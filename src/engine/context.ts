@@ -284,8 +284,8 @@ export class RunContext {
   /** The ids of the runbook's steps in order, without the steps inside loops and the team's own steps. */
   readonly order: readonly string[]
   /**
-   * The id of the step that stops the RTO clock, which is the last step that proves the recovery. A restore also proves
-   * its data earlier, before the applications start. If this is null, the first proof stops the clock.
+   * The id of the step that ends the recovery time: the last step that proves the recovery. A restore also proves
+   * its data earlier, before the applications start. If this is null, the first proof ends that time.
    */
   readonly lastProof: string | null
   readonly world: WriteWorld
@@ -367,7 +367,7 @@ export class RunContext {
    * run which is resumed a day later does not count as a day late.
    */
   readonly proved: Map<string, Instant>
-  /** True once the last proof is done. The recovery time (RTO) is measured up to that moment. */
+  /** True once the last proof is done. The recovery time is measured up to that moment. */
   clockStopped: boolean
   /**
    * Continues to measure the recovery time after the proofs were discarded. `watchRto` in runner.ts sets this function.
@@ -472,8 +472,8 @@ export class RunContext {
   }
 
   /**
-   * Discards the proofs of an earlier process, and restarts the RTO clock. Called when a step fails or must change the
-   * cluster before kdr could repeat those proofs.
+   * Discards the proofs of an earlier process, so the recovery time runs on. Called when a step fails or must change
+   * the cluster before kdr could repeat those proofs.
    */
   invalidateProofs(): void {
     if (this.proved.size === 0) return

@@ -200,7 +200,7 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly timeout?: Millis | undefined
   /** How long the run waits for a missed answer, if not for 5 min. */
   readonly stallTimeout?: Millis | undefined
-  /** RTOs of earlier runs of this scenario on this target, in seconds. */
+  /** Recovery times of earlier runs of this scenario on this target, in seconds. */
   readonly pastRunsSeconds: readonly number[]
   /** How often a waiting step checks, and how often it reports that it still waits. */
   readonly pace: { readonly poll: Millis; readonly heartbeat: Millis }

@@ -67,8 +67,7 @@ export const readRunEnd = <End extends EventOf<'run.finished'>>(
   const shortfalls = lines.flatMap((line) => (line.type === 'step.settled' ? readShortfalls(line, lines) : []))
 
   const started = lines.find((line) => line.type === 'run.started')
-  // The exit code says only that some objective was missed. If it was not the recovery time (RTO), it was the
-  // acceptable loss (RPO).
+  // The exit code says only that some objective was missed. If it was not the RTO, it was the RPO.
   const isBreached = end.exitCode === EXIT_CODES.breached.code
   const isLate = (end.rtoSeconds ?? 0) > (started?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY)
   const isOverRpo = end.rpoSeconds

@@ -69,7 +69,7 @@ export interface RunState
    * not know the length, and undefined if no step has reported one.
    */
   readonly lossSeconds: number | null | undefined
-  /** The percentages of the recovery time objective (RTO) whose passing was already reported. */
+  /** The percentages of the RTO whose passing was already reported. */
   readonly rtoMarks: ReadonlySet<number>
   /**
    * When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired

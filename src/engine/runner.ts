@@ -59,8 +59,8 @@ import { judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
 import { walkRunbook } from './walk.ts'
 
 /**
- * Starts a timer that journals how much of the recovery time objective (RTO) is used, and returns a function that stops
- * the timer. Each percentage in `ESCALATION_PERCENTS` is reported once, even across resumes, and also during waits and
+ * Starts a timer that journals how much of the RTO is used, and returns a function that stops the timer.
+ * Each percentage in `ESCALATION_PERCENTS` is reported once, even across resumes, and also during waits and
  * questions. The reports end when the last verification of the recovery has passed.
  */
 const watchRto = (context: RunContext): (() => void) => {

@@ -1,8 +1,7 @@
 // Decides how a run has ended: what it proved, its shortfalls, and what was lost compared with the objectives. This
 // happens once, before the journal gets its last line.
 //
-// The objectives are the recovery time (RTO) and the acceptable loss (RPO). A loss is measured in records, or as the
-// period whose records are lost.
+// A loss is measured in records, or as the period whose records are lost.
 
 import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'

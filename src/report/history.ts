@@ -153,7 +153,7 @@ export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): re
 export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean =>
   state === 'finished' && finished?.outcome === 'recovered' && findDrillFailure(lines) === null
 
-/** Lists the RTOs in seconds of earlier verified recoveries of this scenario on this target, newest first. */
+/** Lists the times in seconds of earlier verified recoveries of this scenario on this target, newest first. */
 export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: string): readonly number[] =>
   listRunSummaries(store)
     .filter(hasRunRecovered)

@@ -1,7 +1,7 @@
 // Builds the report of `kdr runs report`, a draft of the lessons learned, from the journal of a run. It reads nothing
 // else. A damaged or unfinished journal gives a report that says what is missing.
 //
-// In the journal, a step has "settled" when it has its result. `budget` says how much of the time target (RTO) the run
+// In the journal, a step has "settled" when it has its result. `budget` says how much of the RTO the run
 // has used.
 
 import { compact, isPlainObject, unique } from '../collections.ts'

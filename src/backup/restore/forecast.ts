@@ -6,7 +6,7 @@ import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'
 import type { MeasuredLoad, RestoreOptions } from './options.ts'
 
-/** The target time (RTO) for the recovery from a complete loss. Every restore is measured against it. */
+/** The RTO for the recovery from a complete loss. Every restore is measured against it. */
 export const RESTORE_RTO_MS: Millis = hours(4)
 
 /**

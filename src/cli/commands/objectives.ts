@@ -1,4 +1,4 @@
-// kdr objectives: prints the target time (RTO) and the allowed loss (RPO) for each kind of recovery and for failovers.
+// kdr objectives: prints the RTO and the RPO for each kind of recovery and for failovers.
 // Beside them it shows what past recoveries and drills have achieved, including those that colleagues have shared.
 import { compact } from '../../collections.ts'
 import { toRpoTargets } from '../../engine/step.ts'

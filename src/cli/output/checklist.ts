@@ -76,7 +76,7 @@ export class Checklist {
   #gate: Gate | null = null
   /** The sentence with which the plan (the list of upcoming changes) describes each task, by the task's key. */
   readonly #planned = new Map<string, string>()
-  /** The urgent follow-ups that have been printed, so that none is printed twice. */
+  /** The urgent follow-ups that `formatUrgentNeeds` has returned. */
   readonly #shownNeeds = new Set<string>()
   /** The text of the last printed result. A task that only repeats it gets no line. */
   #lastResult = ''
@@ -183,7 +183,8 @@ export class Checklist {
   }
 
   /**
-   * Formats what the operator must do before a restored topic is opened to clients. Each item is shown exactly once.
+   * Formats what the operator must do before a restored topic is opened to clients. It returns each item only once.
+   * A task whose result is shown, as with --first or -v, lists its items again.
    */
   formatUrgentNeeds({ followUps }: StepFindings): readonly string[] {
     const { style, columns } = this.#options

@@ -1,6 +1,6 @@
 // Builds the status line at the bottom of the terminal during a recovery. It shows the number of the current step, what
 // kdr is doing, the time so far, and the time left. The time left is the estimate of the current task. Without an
-// estimate, it is what remains of the RTO, the time that the recovery may take.
+// estimate, it is what remains of the RTO.
 import { compact } from '../../collections.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { isHarmlessEffect } from '../../engine/step.ts'

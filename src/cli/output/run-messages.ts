@@ -1,7 +1,5 @@
 // Builds the sentences about a run that several outputs share: its time against the target, its progress, and its
 // ending with the outcome, the loss and the next command.
-//
-// The RTO is the time that a recovery may take, and the RPO is the data that it may lose.
 
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'

@@ -1,5 +1,5 @@
 // The last checks of a recovery. `verifyRecovery` checks the cluster's health and measures the loss; the recovery time
-// (RTO) is measured up to that step. `checkStability` then watches that the cluster stays healthy. A check whose result
+// is measured up to that step. `checkStability` then watches that the cluster stays healthy. A check whose result
 // is unknown never counts as passed.
 
 import { compact, unique } from '../../collections.ts'
@@ -220,7 +220,7 @@ const describeFlapping = (now: Survey, brokers: readonly number[]): string | und
  * Builds the step that requires the cluster to be healthy in every survey for a whole interval. After an unhealthy
  * survey, the interval begins again. A broker that is flapping (failing and returning repeatedly) may stay up for
  * longer than the interval, so the step also waits until no broker counts as flapping. The time of this step does not
- * count towards the RTO.
+ * count towards the recovery time.
  */
 export const checkStability = (criteria: StabilityCriteria): Step => {
   const { through, extraAspects = [], interval, roles = [] } = criteria

@@ -1,5 +1,6 @@
 // Selects the topics of a backup, and the topics to restore with their new names. Both leave out Kafka's internal
 // topics: a restore of them would bring back groups and producers of the old cluster.
+
 import { KdrError, usageError } from '../errors.ts'
 import { advise, kdr } from '../model/advice.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
@@ -9,6 +10,7 @@ import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
 import type { TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ArchiveManifest, TopicBackup } from './format/manifest.ts'
 import { EXCLUDED_REASON } from './format/stored-reasons.ts'
+import { isSavedCopy } from './read/chain-ids.ts'
 import type { NotRestoredItem, RestoreOptions } from './restore/options.ts'
 
 export interface BackupTopicSelection {
@@ -199,3 +201,10 @@ export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'l
   left_out
     .flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [] : [topic]))
     .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))
+
+export type BackupScope = 'cluster' | 'some-topics' | 'saved-copy'
+
+export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_out'>): BackupScope => {
+  if (isSavedCopy(manifest)) return 'saved-copy'
+  return listTopicsLeftOutOfBackup(manifest).length === 0 ? 'cluster' : 'some-topics'
+}

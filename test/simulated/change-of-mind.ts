@@ -2,7 +2,7 @@
 import { expect } from 'vitest'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import type { TopicChoice } from '../../src/engine/abandonment.ts'
+import type { AbandonOptions, TopicChoice } from '../../src/engine/abandonment.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { listOpenings } from '../../src/engine/run-state.ts'
@@ -133,11 +133,12 @@ export const openChangeOfMind = async ({ hasAcls = false, first = [] }: Variant 
     backupRestore,
     recoverTopic,
     getSimulation: () => simulation,
-    abandon: async (run: string, topics: TopicChoice) => {
+    abandon: async (run: string, topics: TopicChoice | null, more: Partial<AbandonOptions> = {}) => {
       const result = await executeRun(
-        await composeAbandon(rebuild('newest'), run, { sources, options: { topics, producersStopped: true } }),
+        await composeAbandon(rebuild('newest'), run, { sources, options: { topics, producersStopped: true, ...more } }),
       )
       expect(result.outcome, result.why).toBe('abandoned')
+      return result
     },
     describe: async () => {
       const { applications } = await rebuild('newest').observe(['applications'], null, NO_ABORT)

@@ -1,11 +1,13 @@
 import { describe, expect, it } from 'vitest'
 import { openStoredTopic } from '../../src/backup/recover/incarnations.ts'
+import { findUnfinishedRebuild } from '../../src/backup/restore/earlier-loads.ts'
+import { readPastRestores } from '../../src/backup/restore/past-restores.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { readRunSummary } from '../../src/report/history.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { readNamedCopies } from './abandon-topics-setup.ts'
+import { listCopies, readNamedCopies } from './abandon-topics-setup.ts'
 import {
   type ChangeOfMind,
   type Choice,
@@ -15,7 +17,7 @@ import {
   openChangeOfMind,
   type Variant,
 } from './change-of-mind.ts'
-import { produceSampleRecords } from './restore-setup.ts'
+import { backUpSimulation, openSourceCluster, produceSampleRecords } from './restore-setup.ts'
 
 /** Presses Ctrl-C once the step has acted. */
 const stopAfter = async (step: string, deps: RunDeps<unknown>): Promise<string> => {
@@ -250,4 +252,21 @@ it('a rebuild that is abandoned and repeated with another choice ends like a fir
   )
   expect(points).toHaveLength(1)
   for (const point of points) await checkChangeOfMind(['newest', 'older'], variant, point, 15)
+})
+
+const listLeftKinds = ({ verdict }: RunResult) => verdict.left?.map(({ kind }) => kind)
+
+it.each([
+  ['a saved copy', false, ['stopped-applications']],
+  ['a backup of one topic', true, ['stopped-applications', 'fence']],
+])('the restore of %s does not complete an abandoned rebuild', async (_, hasAcls, left) => {
+  const { lost, run } = await openStopped('load-data', { hasAcls })
+  await lost.abandon(run, 'delete')
+  const [copy] = await listCopies({ simulation: lost.getSimulation(), store: lost.store })
+  const name = copy ?? (await backUpSimulation(await openSourceCluster(), lost.store, 'full', ['people']))
+  await finish(lost.backupRestore('newest', { name }))
+  expect(listLeftKinds(await lost.abandon(run, 'delete'))).toEqual(left)
+  const { store, ports, clock } = lost.getSimulation()
+  const restores = readPastRestores(store, await ports.platform.identity(NO_ABORT))
+  expect(findUnfinishedRebuild(restores, clock.now())?.run).toBe(run)
 })

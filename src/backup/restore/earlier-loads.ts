@@ -15,7 +15,7 @@ import { days, type Instant } from '../../units.ts'
 import { formatRestoreOfTopics, type RestoreOptions } from './options.ts'
 import { compareChoices, type PastRestore } from './past-restores.ts'
 import type { EarlierLoads } from './plan.ts'
-import { matchRunTopic, type RecordChoices, type RunTopic } from './restore-run.ts'
+import { hasFilledCluster, matchRunTopic, type RecordChoices, type RunTopic } from './restore-run.ts'
 
 /** A topic of the cluster. */
 export interface FoundTopic {
@@ -267,9 +267,6 @@ export const findUnfinishedRebuild = (restores: readonly PastRestore[], now: Ins
   if (rebuild === undefined || rebuild.isFinished || now - rebuild.activeAt > MAX_REBUILD_PAUSE_MS) return undefined
   // Abandoning a rebuild whose restore is complete hands the cluster over as it is.
   if (rebuild.isRestored && rebuild.abandoned !== null) return undefined
-  const isFilled = restores.some(
-    ({ isRestored, changedAt, options: { topics, what, topicPrefix } }) =>
-      isRestored && changedAt > rebuild.changedAt && topics.length === 0 && what !== 'metadata' && topicPrefix === null,
-  )
+  const isFilled = restores.some((each) => each.changedAt > rebuild.changedAt && hasFilledCluster(each, rebuild))
   return isFilled ? undefined : rebuild
 }

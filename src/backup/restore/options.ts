@@ -9,6 +9,7 @@ import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
+import type { BackupScope } from '../topic-selection.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
 export interface RestoreOptions {
@@ -130,6 +131,8 @@ export interface ChosenBackup {
   /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
   readonly lossy: string | null
   readonly date: string
+  /** What the backup was made of. Null if kdr 0.5.0 or older has chosen it. */
+  readonly scope: BackupScope | null
 }
 
 /** One archive of a chain. */

@@ -328,9 +328,20 @@ const continueTopic = (earlier: RunTopic, later: RunTopic): RunTopic => {
   }
 }
 
-const hasOpenedWholeBackup = ({ isRestored, topics, options }: RestoreRun): boolean =>
-  isRestored &&
-  options.topics.length === 0 &&
+/**
+ * Whether a restore has brought back the cluster that an `earlier` one left unfinished. A saved copy never does. A backup
+ * of some topics does only if the earlier restore had no other topics.
+ */
+export const hasFilledCluster = ({ isRestored, options, chosen, plan }: RestoreRun, earlier: RestoreRun): boolean => {
+  if (!isRestored || options.topics.length > 0 || options.what === 'metadata' || options.topicPrefix !== null)
+    return false
+  const scope = chosen?.scope ?? null
+  if (scope === 'cluster' || scope === 'saved-copy') return scope === 'cluster'
+  const restored = new Set(plan?.topics.map(({ target }) => target))
+  return earlier.plan?.topics.every(({ target }) => restored.has(target)) ?? scope === null
+}
+
+const hasOpenedAllTopics = ({ topics, options }: RestoreRun): boolean =>
   options.excludeTopics === undefined &&
   [...topics.values()].every(({ state, isWithoutRecords }) => state === 'open' || isWithoutRecords)
 
@@ -361,7 +372,8 @@ export const readRestoreRuns = (journals: readonly (readonly JournalLine[])[]): 
     }
     const takers = new Set(takenOver.values())
     const last = runs.findLast(({ run }) => takers.has(run))
-    return { ...restore, topics, takenOver, completedBy: last && hasOpenedWholeBackup(last) ? last : undefined }
+    const isCompleted = last !== undefined && hasFilledCluster(last, restore) && hasOpenedAllTopics(last)
+    return { ...restore, topics, takenOver, completedBy: isCompleted ? last : undefined }
   })
 }
 

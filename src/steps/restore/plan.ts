@@ -26,7 +26,7 @@ import {
   findRestartsInChain,
   type StoredPartition,
 } from '../../backup/restore/stored-partitions.ts'
-import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import { getBackupScope, selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
 import { compact } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
@@ -129,9 +129,11 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
           incomplete: incompleteReasons,
           lossy,
           date: newest.manifest.backup_date,
+          scope: getBackupScope(newest.manifest),
         },
       }
     },
+    migrate: (journalled) => ({ scope: null, ...journalled }),
     preview: ({ archives }) =>
       options.isTopicRecovery
         ? 'write their digest to the journal'

@@ -7,6 +7,7 @@ import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { readRunSummary } from '../../src/report/history.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { composeAbandon } from './abandon-and-recover.ts'
 import { listCopies, readNamedCopies } from './abandon-topics-setup.ts'
 import {
   type ChangeOfMind,
@@ -269,4 +270,40 @@ it.each([
   const { store, ports, clock } = lost.getSimulation()
   const restores = readPastRestores(store, await ports.platform.identity(NO_ABORT))
   expect(findUnfinishedRebuild(restores, clock.now())?.run).toBe(run)
+})
+
+describe('the fence of a rebuild whose topics another run has worked on', () => {
+  const FENCED = { hasAcls: true }
+  const expectNoFence = async (lost: ChangeOfMind) =>
+    expect((await lost.describe()).acls).toEqual((await describeFirstRun('newest', FENCED)).acls)
+
+  it('is lifted by --topics keep once that run has finished', async () => {
+    const { lost, run } = await openStopped('load-data', FENCED)
+    await lost.abandon(run, 'delete')
+    const recovery = await stopAfter('load-data', lost.recoverTopic('newest'))
+    await finish(lost.backupRestore('newest', { what: 'metadata', topics: ['people'] }))
+    const { verdict } = await lost.abandon(run, 'keep')
+    expect(verdict.left?.find(({ kind }) => kind === 'fence')?.items.map(({ name }) => name)).toEqual([
+      'orders',
+      'billing',
+    ])
+    await finish(lost.recoverTopic('newest'), 'ok', recovery)
+    await lost.abandon(run, 'keep')
+    await expectNoFence(lost)
+  })
+
+  it.each(['keep', 'delete'] as const)('stays until the earlier run is abandoned too (%s)', async (topics) => {
+    const { lost, run } = await openStopped('preserve-offsets', FENCED)
+    const second = await stopAfter('fence-clients', lost.rebuild('newest'))
+    const before = await lost.describe()
+    const deps = await composeAbandon(lost.rebuild('newest'), second, { sources: lost.sources, options: { topics } })
+    expect((await executeRun(deps)).hint).toContain(`kdr runs abandon ${run} --topics ${topics}`)
+    expect(await lost.describe()).toEqual(before)
+
+    for (const each of [run, second]) await lost.abandon(each, topics)
+    const settings = (await lost.describe()).topics['people']?.settings
+    expect(settings).toEqual(topics === 'keep' ? { 'cleanup.policy': 'compact' } : undefined)
+    await lost.abandon(second, 'keep')
+    await expectNoFence(lost)
+  })
 })

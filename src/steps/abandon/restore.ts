@@ -10,8 +10,8 @@ import {
   readRestoreRun,
   readRestoreRuns,
 } from '../../backup/restore/restore-run.ts'
-import { unique } from '../../collections.ts'
-import { KEEP_TOPICS_ID, readAbandonAttempt } from '../../engine/abandonment.ts'
+import { compact, unique } from '../../collections.ts'
+import { KEEP_TOPICS_ID, readAbandonAttempt, type TopicChoice } from '../../engine/abandonment.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import type { FenceNames } from '../../judgement/client-fence.ts'
@@ -41,21 +41,58 @@ export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLac
   /** The groups of the backup, each with the topics that it reads. */
   readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
   readonly connectTopics: readonly string[]
+  /** Its topics that a later restore has begun and not finished, and that no abandon has kept or deleted. */
+  readonly unfinishedElsewhere: ReadonlySet<string>
+  /** The earlier restores with unfinished topics that this run has fenced or planned, but has not worked on. */
+  readonly predecessors: readonly Predecessor[]
+}
+
+interface Predecessor {
+  readonly run: string
+  readonly topics: readonly RunTopic[]
+  /** The choices with which it was abandoned. */
+  readonly choices: readonly TopicChoice[]
 }
 
 /** Returns the targets of a task. An older release may have written fewer fields. */
 const listTargets = <T>(lines: readonly JournalLine[], type: 'step.intent' | 'step.settled', step: string) =>
   lines.flatMap((line) => (line.type === type && line.step === step ? [(line.target ?? {}) as Partial<T>] : []))
 
-const readFence = (lines: readonly JournalLine[], { takenOver }: RestoreRun): AbandonedRestore['fence'] => {
+const readFence = (lines: readonly JournalLine[]): AbandonedRestore['fence'] => {
   const plan = listTargets<FenceNames & { doubt: string | null }>(lines, 'step.settled', 'plan-fence').at(-1)
   const raised = listTargets<FenceReceipt>(lines, 'step.settled', 'record-fence').at(-1)
   return {
-    topics: (plan?.topics ?? []).filter((topic) => !takenOver.has(topic)),
+    topics: plan?.topics ?? [],
     groups: plan?.groups ?? [],
     ownPrincipals: raised?.ownPrincipals ?? [],
     obstacle: raised === undefined ? 'the restore has set no DENY ACLs' : (raised.obstacle ?? plan?.doubt ?? null),
   }
+}
+
+const isUnfinished = ({ state }: RunTopic): boolean => state !== 'planned' && state !== 'open'
+
+/** Finds the topics that the restore shares with other unfinished ones. */
+const findSharedTopics = (
+  restore: RestoreRun,
+  fence: FenceNames,
+  all: readonly RestoreRun[],
+  listChoices: (run: string) => readonly TopicChoice[],
+): Pick<AbandonedRestore, 'unfinishedElsewhere' | 'predecessors'> => {
+  const names = new Set([...fence.topics, ...restore.topics.keys(), ...restore.takenOver.keys()])
+  const [unfinishedElsewhere, predecessors] = [new Set<string>(), [] as Predecessor[]]
+  for (const other of all) {
+    const { run, changedAt } = other
+    const choices = listChoices(run)
+    if (run === restore.run || choices.includes('keep')) continue
+    const topics = listLoadedTopics(other).filter((topic) => names.has(topic.name) && isUnfinished(topic))
+    const isEarlier = ({ name }: RunTopic) => changedAt < restore.changedAt && !restore.takenOver.has(name)
+    if (topics.some(isEarlier)) predecessors.push({ run, choices, topics: topics.filter(isEarlier) })
+    for (const topic of topics) {
+      const isDeleted = choices.includes('delete') && topic.origin === 'created'
+      if (!isEarlier(topic) && !isDeleted) unfinishedElsewhere.add(topic.name)
+    }
+  }
+  return { unfinishedElsewhere, predecessors }
 }
 
 /** Returns null if the run is no restore. The result lacks the topics that a later restore has taken over. */
@@ -68,8 +105,13 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
       first.run !== id &&
       toSharedIdentity(first) === toSharedIdentity({ ...first, identity: own.identity }),
   )
-  const restore = readRestoreRuns([...others, lines]).find(({ run }) => run === id) ?? own
-  const kept = readRuns([ABANDON_RUNBOOK_ID]).flatMap((each) =>
+  const all = readRestoreRuns([...others, lines])
+  const restore = all.find(({ run }) => run === id) ?? own
+  const abandons = readRuns([ABANDON_RUNBOOK_ID])
+  const finished = abandons.flatMap((each) => readAbandonAttempt(each) ?? []).filter(({ isFinished }) => isFinished)
+  const listChoices = (run: string) => compact(finished.map(({ options }) => options.run === run && options.topics))
+  const fence = readFence(lines)
+  const kept = abandons.flatMap((each) =>
     listTargets<Record<'topics' | 'ids', readonly string[]>>(each, 'step.intent', KEEP_TOPICS_ID).flatMap(
       ({ topics = [], ids = [] }) => (readAbandonAttempt(each)?.options.run === id ? topics : ids),
     ),
@@ -84,7 +126,8 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     ...restore,
     mayLackLines,
     startedAt: parseInstant(lines[0]?.at ?? ''),
-    fence: readFence(lines, restore),
+    fence,
+    ...findSharedTopics(restore, fence, all, listChoices),
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
     kept: new Set(kept),
@@ -101,8 +144,7 @@ export const hasChangedTopics = (restore: RestoreRun): boolean =>
   listLoadedTopics(restore).some(({ state }) => state !== 'planned')
 
 /** Whether the run has changed a topic that it has not opened, so that the operator must say what becomes of it. */
-export const needsTopicChoice = (restore: RestoreRun): boolean =>
-  listLoadedTopics(restore).some(({ state }) => state !== 'planned' && state !== 'open')
+export const needsTopicChoice = (restore: RestoreRun): boolean => listLoadedTopics(restore).some(isUnfinished)
 
 /** Why kdr does not delete a topic. */
 export const REASONS_TO_STAY = {

@@ -3,13 +3,15 @@
 
 import { adviseOnCopy, listAbandonedCopies } from '../../backup/recover/saved-copies.ts'
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
+import { matchRunTopic } from '../../backup/restore/restore-run.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { hasUnlimitedRetention } from '../../backup/restore/topic-configs.ts'
 import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import type { AbandonOptions } from '../../engine/abandonment.ts'
 import { inspect, type Step } from '../../engine/step.ts'
 import { onKdrError } from '../../errors.ts'
-import { kdr, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
@@ -18,6 +20,7 @@ import { MAX_INSTANT, minutes, parseInstant, plural, seconds } from '../../units
 import { isInLoadMode } from '../data/find-topic.ts'
 import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
+import { toFoundTopic } from '../restore/earlier-restores.ts'
 import { liftLeftoverFence } from '../restore/fence.ts'
 import { setPostponedQuotas } from '../restore/quotas.ts'
 import type { AbandonedRun } from './close-run.ts'
@@ -48,6 +51,33 @@ const describeTopics = (topics: readonly RestoredTopic[]): string =>
     ([state, same]) => `${state}: ${joinTruncated(listTopicNames(same), 10)}`,
   ).join('; ') || 'the cluster has no topic of the restore'
 
+/** Whether clients get all topics of the restore. Otherwise another load follows. */
+const opensAllTopics = ({ opened }: AbandonedRestore, choice: Choice): boolean =>
+  choice === 'keep' || (choice === null && opened.topics.length > 0)
+
+/**
+ * Refuses while the cluster has topics that only the journal of an earlier run describes. This command could neither
+ * keep nor delete them, and must not lift their fence.
+ */
+const refusePredecessors = async (world: ReadWorld, restore: AbandonedRestore, choice: Choice) => {
+  const unsettled = restore.predecessors.filter(({ choices }) => choice === null || !choices.includes(choice))
+  if (unsettled.length === 0 || (choice !== 'delete' && !opensAllTopics(restore, choice))) return null
+  const now = await world.survey(TOPIC_ASPECTS)
+  if (!hasFacts(now, 'partitions', 'contents')) return explainUnread(now, 'partitions', 'contents')
+  const findLive = (name: string) => now.partitions.value.topic(name) && toFoundTopic(now, now.contents.value, name)
+  const flags = choice === null ? [] : ['--topics', choice]
+  for (const { run, topics } of unsettled) {
+    const names = topics.flatMap((each) => (matchRunTopic(each, findLive(each.name)) === 'other' ? [] : [each.name]))
+    if (names.length > 0)
+      return {
+        blocked: `the earlier run ${run} has left ${joinTruncated(names)} unfinished`,
+        hint: advise`give that run up first: ${kdrNext('runs', 'abandon', run, ...flags)}. Then run
+          ${kdr('runs', 'abandon', restore.run, ...flags)}`,
+      }
+  }
+  return null
+}
+
 const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
   inspect<{ readonly summary: string }>({
     id: 'abandon-find-topics',
@@ -61,6 +91,8 @@ const findTopics = (restore: AbandonedRestore, choice: Choice): Step =>
           blocked: `run ${restore.run} has left unfinished topics`,
           hint: 'add --topics keep to open them as they are, or --topics delete to start again',
         }
+      const refusal = await refusePredecessors(world, restore, choice)
+      if (refusal !== null) return refusal
       // The cluster may not even be built yet.
       if (!hasChangedTopics(restore)) return { target: { summary: 'the restore has changed no topic' } }
 
@@ -172,25 +204,23 @@ const returnTopics = (restore: AbandonedRestore, choice: Choice): readonly Step[
     return (topic) => finished.has(topic)
   })
 
-/** Lifts the fence, except from the groups that also read a topic which another restore has taken over. */
+/** Lifts the fence, except from the topics that are left to another restore, and from the groups that read them. */
 const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
-  const { fence, topics, readers, takenOver, opened, completedBy } = restore
-  const waiting = new Set(
-    readers.flatMap((each) => (each.topics.some((one) => takenOver.has(one)) ? [each.group] : [])),
-  )
+  const { fence, topics, readers, takenOver, unfinishedElsewhere, opened, completedBy } = restore
+  const closed = choice === 'keep' ? unfinishedElsewhere : takenOver
+  const waiting = new Set(readers.flatMap((each) => (each.topics.some((one) => closed.has(one)) ? [each.group] : [])))
   const all = {
-    topics: [...fence.topics, ...topics.keys()],
+    topics: [...fence.topics, ...topics.keys()].filter((topic) => !closed.has(topic)),
     groups: [...fence.groups, ...readers.map(({ group }) => group)].filter((group) => !waiting.has(group)),
   }
   // The run may have ended while it lifted the fence of a verified topic.
-  const isAllOpen = choice === null && opened.topics.length > 0
   const stillOpen = {
     topics: opened.topics.filter((topic) => !takenOver.has(topic)),
     groups: opened.groups.filter((group) => !waiting.has(group)),
   }
   // After a later restore of a whole backup, no rebuild follows that would lift the fence of a deleted topic.
   const finished = completedBy === undefined ? stillOpen : { ...completedBy.opened, includesLeftovers: true as const }
-  return liftLeftoverFence('abandon-lift-fence', () => (choice === 'keep' || isAllOpen ? all : finished))
+  return liftLeftoverFence('abandon-lift-fence', () => (opensAllTopics(restore, choice) ? all : finished))
 }
 
 export const buildTopicTasks = (
@@ -205,14 +235,12 @@ export const buildTopicTasks = (
   // Before that, the cluster may not answer, and no task would have work.
   const hasBegun = restore.plan !== null || restore.fence.topics.length > 0
   const quotas = listLeftItems(run.changes, 'postponed-quotas').map(({ quota }) => quota)
-  // Otherwise another load follows, and its restore sets them.
-  const opensTopics = choice === 'keep' || (choice === null && restore.opened.topics.length > 0)
   const tasks = compact([
     isChanged && sharing !== undefined && (shards > 1 || pods !== undefined) && stopWorkers(restore, sharing),
     isChanged &&
       choice === 'delete' && [...listDeletionTasks(restore, sources, producersStopped), resetUnloadedTopics(restore)],
     (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),
-    opensTopics && quotas.length > 0 && setPostponedQuotas(() => quotas),
+    opensAllTopics(restore, choice) && quotas.length > 0 && setPostponedQuotas(() => quotas),
     hasBegun && [...returnTopics(restore, choice), liftFence(restore, choice)],
     isChanged && reportTopics(restore, choice, sources),
   ])

@@ -288,6 +288,7 @@ describe('the fence of a rebuild whose topics another run has worked on', () => 
       'billing',
     ])
     await finish(lost.recoverTopic('newest'), 'ok', recovery)
+    expect((await lost.describe()).acls.join()).not.toContain('orders')
     await lost.abandon(run, 'keep')
     await expectNoFence(lost)
   })

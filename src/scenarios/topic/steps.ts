@@ -24,5 +24,5 @@ export const TOPIC_STEPS = [
     t.restoreGroupOffsets,
     t.handBackToOperator,
   ]),
-  step('verify', 'Verify the topic', VERIFY, (t) => [t.verify, t.report]),
+  step('verify', 'Verify the topic', VERIFY, (t) => [t.verify, t.openTopic, t.report]),
 ]

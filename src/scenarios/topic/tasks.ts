@@ -1,5 +1,6 @@
 // Builds the tasks that recover one topic, which steps.ts arranges into numbered steps. Most are the tasks of a
 // restore. Their "backup" is made in memory, from the topic's old records and those that it has now.
+
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import {
@@ -15,6 +16,7 @@ import type { RestoreContext } from '../../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
 import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
+import { liftLeftoverFence } from '../../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
@@ -74,6 +76,8 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
       handBackToOperator: manageTopics(restore),
 
       verify: [waitForOperators(restore), verifyRestoredTopics(restore), checkSchemasOfRestore(restore)],
+      // The groups stay fenced, because they may also read topics that are not restored.
+      openTopic: liftLeftoverFence('lift-fence', () => ({ topics: [data.name], groups: [] })),
       report: [reportRestore(restore, groups), reportTopicRecovery(incident, records)],
     }
   }

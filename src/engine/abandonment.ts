@@ -22,6 +22,8 @@ export interface AbandonOptions {
   /** What becomes of the topics of an unfinished restore, or null if there are none. */
   readonly topics: TopicChoice | null
   readonly producersStopped: boolean
+  /** Whether the operator wants the stopped applications to start on the topics as they are. */
+  readonly startApplications?: boolean
 }
 
 interface AbandonAttempt {

@@ -76,8 +76,6 @@ export interface PlatformCommands {
   stop(node: string, grace: Millis): string
   /** `startedBefore` names the nodes that a plan starts earlier, in their order. The command leaves them running. */
   start(node: string, startedBefore?: readonly string[]): string
-  /** The command that starts an application which kdr has stopped. Omitted if `start` does that. */
-  readonly startApplication?: (name: string, replicas: number) => string
   restart(node: string, grace: Millis): string
   /** The command that reconnects the node to its network, on platforms where it can lose that (Docker). */
   reconnect(node: string): string

@@ -47,7 +47,7 @@ describe('a temporary change', () => {
     ['lose-schemas, imported', 'step.settled', 'enter-import', [], ['import-mode']],
     ['lose-schemas, imported', 'step.settled', 'import-schemas', ['leave-import'], []],
     ['complete loss', 'step.acted', 'hold-applications', [], ['stopped-applications']],
-    ['complete loss', 'step.intent', 'start-applications', ['start-applications'], []],
+    ['complete loss', 'step.intent', 'start-applications', [], ['stopped-applications']],
   ] as const)('is undone only if that is safe: %s, killed at %s %s', async (name, type, task, made, left) => {
     const incident = await findAbandonCase(name).open()
     expect(await abandon(incident, await killAt(incident, type, task))).toMatchObject({ made, left })

@@ -308,3 +308,28 @@ describe('the fence of a rebuild whose topics another run has worked on', () => 
     await expectNoFence(lost)
   })
 })
+
+it.each([
+  ['load-data', 'keep', [false, true]],
+  ['load-data', 'delete', [false, false]],
+  ['start-applications', 'delete', [false, true]],
+  ['start-applications', null, [true, true]],
+] as const)(
+  'at %s, --topics %s starts the applications without and with the flag: %j',
+  async (step, topics, expected) => {
+    const lost = await openChangeOfMind()
+    const deps = lost.rebuild('newest')
+    const ctrlC = new AbortController()
+    const { run } = await executeRun({
+      ...deps,
+      interrupt: { signal: ctrlC.signal, cause: () => 'SIGINT' },
+      events: (event) => event.type === 'step.started' && event.step === step && ctrlC.abort(),
+    })
+    const started: boolean[] = []
+    for (const startApplications of [false, true]) {
+      await lost.abandon(run, topics, { startApplications })
+      started.push(lost.getSimulation().state.applications.every(({ replicas }) => replicas > 0))
+    }
+    expect(started).toEqual(expected)
+  },
+)

@@ -150,10 +150,6 @@ const buildDockerCommands = (
     logs: (nodeName) => formatDocker('logs', '--tail', '200', nodeName),
     stop,
     start,
-    startApplication: (name) => {
-      const [service = name, ownProject = project] = name.split('/').reverse()
-      return formatDocker('compose', '--project-name', ownProject, 'start', service)
-    },
     restart: (nodeName, grace) => `${stop(nodeName, grace)} && ${start(nodeName)}`,
     exec: (nodeName, argv) => formatDocker('exec', nodeName, ...argv),
     cli: (args) => `${formatDocker()} ${args}`,

@@ -144,13 +144,6 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         `patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`,
       )
     },
-    startApplication: (application, replicas) => {
-      const [name, kind, namespace = kubectl.namespace] = application.split('/').reverse()
-      const patch = { metadata: { annotations: { [SAVED_REPLICAS_ANNOTATION]: null } }, spec: { replicas } }
-      return createKubectlFormatter({ ...kubectl, namespace })(
-        `patch ${kind} ${name} --type merge -p ${shellQuote(JSON.stringify(patch))}`,
-      )
-    },
     restart: formatPodDeletion,
     exec: (node, argv) =>
       format(`exec ${node}${containerFlag(kubectl.getLastNodes().get(node))} -- ${argv.map(shellQuote).join(' ')}`),

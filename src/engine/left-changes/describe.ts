@@ -21,8 +21,8 @@ import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { findRaisedBackoff } from './check.ts'
 
-type Commands = Pick<PlatformCommands, 'start' | 'startApplication' | 'kafka' | 'cli'>
-const NO_COMMANDS: Commands = { start: () => '', kafka: () => '' }
+type Commands = Pick<PlatformCommands, 'kafka' | 'cli'>
+const NO_COMMANDS: Commands = { kafka: () => '' }
 
 export interface DescriptionSources {
   /** The survey of the check, or null if there is none. */
@@ -79,14 +79,13 @@ const DESCRIPTIONS: { readonly [Kind in LeftKind]: (change: TemporaryChange<Kind
       undo: 'To check and start',
       commands: [kdr('recover')],
     }),
-    'stopped-applications': ({ items }, { are, commands }) => {
+    'stopped-applications': ({ items, run }, { are, openRun }) => {
       const names = items.map(({ name, replicas }) => (replicas === 1 ? name : `${name} (${replicas} instances)`))
       return {
         what: `application${items.length === 1 ? '' : 's'} ${joinTruncated(names, MAX_NAMES)} ${are} still stopped`,
-        undo: 'Only once the topics are restored',
-        commands: items.map(
-          ({ name, replicas }) => commands.startApplication?.(name, replicas) ?? commands.start(name),
-        ),
+        undo: openRun ? `A resume starts them. ${GIVE_UP} instead` : 'To start them, once they may use the topics',
+        // A command of the platform would ignore their order, and leave kdr's marks and Docker's restart policy.
+        commands: run === null ? [] : [kdr('runs', 'abandon', run, '--start-applications')],
       }
     },
     'paused-operator': (_, { survey }) => {

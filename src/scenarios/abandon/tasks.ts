@@ -23,7 +23,7 @@ export const wireAbandon = (run: AbandonedRun, options: AbandonOptions, sources:
     undoChanges: [
       ...undoNodeChanges(undo),
       ...undoSettings(undo),
-      ...startStoppedApplications(undo),
+      ...startStoppedApplications(undo, options),
       explainKeptChanges(undo),
     ],
     closeRun: closeRun(run),

@@ -273,6 +273,8 @@ export const keepTopics = (restore: AbandonedRestore): Step => {
 
     const topics = unique([...listTopicNames(closed), ...absent])
     const unsettled = listUnsettled(restore, now, topics) ?? []
+    if (restore.isKept && unsettled.length === 0 && topics.every((topic) => restore.kept.has(topic)))
+      return { nothing: 'the topics are already kept' }
     const key = JSON.stringify([topics, unsettled.map(({ live }) => live.shape.id)])
     if (counted?.key === key) return { target: counted.target }
 

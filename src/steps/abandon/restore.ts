@@ -38,6 +38,8 @@ export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLac
   readonly breached: ReadonlySet<string>
   /** The topics that `--topics keep` has begun to open: by name for this run, and by id for other runs. */
   readonly kept: ReadonlySet<string>
+  /** Whether an earlier `--topics keep` of this run has finished. */
+  readonly isKept: boolean
   /** The groups of the backup, each with the topics that it reads. */
   readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
   readonly connectTopics: readonly string[]
@@ -131,6 +133,7 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
     kept: new Set(kept),
+    isKept: listChoices(id).includes('keep'),
     readers: order?.groups ?? clients?.readers ?? [],
     connectTopics: order?.connect?.outside ?? [],
   }

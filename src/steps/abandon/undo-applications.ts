@@ -1,6 +1,8 @@
-// Starts the applications that an abandoned rebuild has stopped, if its restore is complete. Otherwise they stay
-// stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
+// Starts the applications that an abandoned rebuild has stopped, if its restore is complete or the operator asks for it.
+// Otherwise they stay stopped. Their number of instances is kept on the platform, where the next rebuild finds it.
+
 import { matchRunTopic, type RestoreRun, readRestoreRun } from '../../backup/restore/restore-run.ts'
+import type { AbandonOptions } from '../../engine/abandonment.ts'
 import type { Step } from '../../engine/step.ts'
 import { findUnfinishedRestore } from '../../judgement/diagnosis/unfinished-restore.ts'
 import { joinTruncatedBy, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -10,22 +12,37 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FoundApplications, startApplications } from '../rebuild/applications.ts'
 import type { AbandonedRun } from './close-run.ts'
-import { readAbandonedRestore } from './restore.ts'
+import { needsTopicChoice, readAbandonedRestore } from './restore.ts'
 import { type Obstacle, type UndoContext, undoIfSafe } from './undo.ts'
 
 /** A rebuild reaches this task once the records, the offsets of the groups and the schemas are back. */
 const FIRST_START_ID = 'start-registry'
 
-const findObstacle = ({ lines }: AbandonedRun, successor: RestoreRun | undefined, now: Survey): Obstacle => {
+/** Returns why the journals and the operator's choices keep the applications stopped, or null if they do not. */
+const explainWaiting = (
+  { lines }: AbandonedRun,
+  restore: RestoreRun | null,
+  { topics, startApplications: isAsked }: AbandonOptions,
+): string | null => {
   // A later rebuild starts the applications itself, but `kdr backup restore` does not.
-  if (successor?.kind !== 'restore-backup' && !lines.some((line) => 'step' in line && line.step === FIRST_START_ID))
-    return { blocked: 'the restore is unfinished. The next rebuild starts them with their old number of instances' }
+  if (restore?.completedBy?.kind === 'restore-backup') return null
+  const isComplete = lines.some((line) => 'step' in line && line.step === FIRST_START_ID)
+  const isOpen = restore !== null && restore.opened.topics.length > 0 && !needsTopicChoice(restore)
+  if (!isComplete && !isOpen && topics !== 'keep')
+    return `the restore is unfinished. The next rebuild starts them${isAsked ? '. To do without it, add --topics keep' : ''}`
+  if (isAsked) return null
+  if (topics === 'delete') return 'the run had already opened the topics that you wanted to delete'
+  return isComplete ? null : 'records, offsets or schemas may be missing, so their start needs --start-applications'
+}
+
+/** `restored` is the restore whose topics the cluster must still have. */
+const findObstacle = (restored: RestoreRun | null, now: Survey): Obstacle => {
   if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
   if (findUnfinishedRestore(now) !== null) return { blocked: 'the cluster shows an unfinished restore' }
   const fenced = now.restoreSigns?.fenced
   if (fenced?.known === false && mayStillCome(fenced)) return { unknown: `kdr could not read the ACLs: ${fenced.why}` }
 
-  const lost = [...((successor ?? readRestoreRun(lines))?.topics.values() ?? [])].filter((topic) => {
+  const lost = [...(restored?.topics.values() ?? [])].filter((topic) => {
     const live = now.partitions.value.topic(topic.name)
     return matchRunTopic(topic, live && { id: live.id, hasLoadMarker: false }) === 'other'
   })
@@ -34,9 +51,12 @@ const findObstacle = ({ lines }: AbandonedRun, successor: RestoreRun | undefined
   return offline.length === 0 ? null : { blocked: `no broker leads ${joinTruncatedBy(offline, formatPartition)}` }
 }
 
-export const startStoppedApplications = (context: UndoContext): readonly Step[] => {
+export const startStoppedApplications = (context: UndoContext, options: AbandonOptions): readonly Step[] => {
   const { run } = context
-  const successor = readAbandonedRestore(run)?.completedBy
+  const restore = readAbandonedRestore(run)
+  const blocked = explainWaiting(run, restore, options)
+  // The operator may have replaced topics since, or may do without some.
+  const restored = options.startApplications ? null : (restore?.completedBy ?? readRestoreRun(run.lines))
   const decision = run.lines
     .filter((line) => line.type === 'step.settled')
     .findLast(({ step }) => step === 'find-applications')
@@ -47,7 +67,7 @@ export const startStoppedApplications = (context: UndoContext): readonly Step[] 
       {
         kind: 'stopped-applications',
         action: 'start the applications',
-        findObstacle: (now) => findObstacle(run, successor, now),
+        findObstacle: (now) => (blocked === null ? findObstacle(restored, now) : { blocked }),
       },
       startApplications(role, { value: () => found }, run.healthUrls),
     ),

@@ -117,15 +117,18 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
   if (past.abandoned !== undefined) throw runAbandonedError(past.run, past.abandoned)
   const abandoning = readAbandonAttempt(past.lines)
   if (abandoning !== null) {
-    const { topics = abandoning.options.topics, producersStopped = false } =
-      invocation.options as Partial<AbandonOptions>
+    const {
+      topics = abandoning.options.topics,
+      producersStopped = false,
+      startApplications = false,
+    } = invocation.options as Partial<AbandonOptions>
     if (topics !== abandoning.options.topics)
       throw usageError(
         `run ${past.run} did not begin with --topics ${topics}`,
         kdr('runs', 'abandon', abandoning.options.run, '--topics', `${topics}`),
       )
     requireTeamLock(invocation, resumed)
-    return executeAbandon(invocation, history, { ...abandoning.options, producersStopped }, past)
+    return executeAbandon(invocation, history, { ...abandoning.options, producersStopped, startApplications }, past)
   }
 
   const { runInvocation, store } = selectClusterOfRun(invocation, past)

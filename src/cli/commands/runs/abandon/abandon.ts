@@ -38,6 +38,10 @@ export const spec = defineCommand({
       choices: TOPIC_CHOICES,
     },
     '--producers-stopped': 'you confirm that no producer writes to these topics; needed to delete them without a fence',
+    '--start-applications': {
+      help: 'start the applications that a rebuild has stopped, on the topics that you have kept',
+      conflicts: 'closeOnly',
+    },
     '--close-only': {
       help: 'for a cluster that is gone: close the run on this machine, and undo nothing',
       conflicts: 'topics',
@@ -91,7 +95,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
 
   const attempts = listAbandonAttempts(history.store).filter(({ options }) => options.run === past.run)
   const open = attempts.findLast(({ id }) => isResumable(readRunSummary(history.store, id)))
-  const { producersStopped = false, dryRun, closeOnly } = invocation.options
+  const { producersStopped = false, startApplications = false, dryRun, closeOnly } = invocation.options
   const earlierRuns = attempts.map(({ id }) => id)
   const abandoned = readAbandonedRun(history.store, past.run)
   if (closeOnly) {
@@ -108,7 +112,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const restore = readAbandonedRestore(abandoned)
   const chosen = restore && (invocation.options.topics ?? open?.options.topics ?? past.abandoned?.topics ?? null)
   const topics = chosen ?? (restore && needsTopicChoice(restore) ? await askTopicChoice(invocation, past.run) : null)
-  const options: AbandonOptions = { run: past.run, earlierRuns, topics, producersStopped }
+  const options: AbandonOptions = { run: past.run, earlierRuns, topics, producersStopped, startApplications }
 
   // The same command continues an attempt that was cut off. Another choice of topics needs a new run. So does a
   // deletion, because its resume would confirm that the producers are stopped.

@@ -158,6 +158,7 @@ export const executeAbandon = (
       return executeRun({ ...deps, notifier: null }, attempt?.run, (journalled) => ({
         ...journalled,
         producersStopped: journalled.producersStopped || options.producersStopped,
+        ...(options.startApplications && { startApplications: true }),
       }))
     }
     try {

@@ -1,5 +1,8 @@
 // The steps that restore quotas. Those that may apply to kdr itself are set after the load, which they would throttle.
 // The others are set before it.
+import type { Survey } from '../../model/survey.ts'
+import { listPastRestores } from './earlier-restores.ts'
+import { hasFilledCluster } from '../../backup/restore/restore-run.ts'
 import { joinTruncated } from '../../collections.ts'
 import { readJournal } from '../../engine/journal.ts'
 import { act, type Decision, decide, type Step } from '../../engine/step.ts'
@@ -25,7 +28,7 @@ const OWN_QUOTAS_STEP_ID = 'restore-own-quotas'
 interface PostponedQuotas {
   /** Each has one limit. */
   readonly quotas: readonly ClientQuota[]
-  /** Those that an older kdr has already set in this run. */
+  /** Those that an older kdr has already set, in this run or in an unfinished one before it. */
   readonly setEarly: readonly ClientQuota[]
 }
 
@@ -34,10 +37,16 @@ const readQuotas = async (restore: RestoreContext, world: ReadWorld, signal?: Ab
     ? splitQuotas(selectQuotasToRestore(restore, (await readChosenMetadata(restore, world, signal)).quotas))
     : []
 
-/** Lists the keys of the quotas that this run has set before a resume. */
-const listOwnKeys = ({ history }: ReadWorld): ReadonlySet<string> => {
-  const lines =
-    history?.own && history.runs.list().includes(history.own) ? readJournal(history.runs.find(history.own)).lines : []
+/** Lists the keys of the quotas that this run has set before a resume, or an earlier one whose load is still to do. */
+const listOwnKeys = (world: ReadWorld, now: Survey): ReadonlySet<string> => {
+  const restores = listPastRestores(world, now)
+  const unfinished = restores.filter(
+    (each, at) =>
+      each.run === world.history?.own ||
+      (!each.isRestored &&
+        !restores.slice(at).some((later) => later.abandoned?.topics === 'keep' || hasFilledCluster(later, each))),
+  )
+  const lines = unfinished.flatMap(({ run }) => (world.history ? readJournal(world.history.runs.find(run)).lines : []))
   return new Set(
     lines.flatMap((line) =>
       line.type === 'step.intent' && line.step === QUOTAS_STEP_ID ? (line.target as MissingNamesTarget).names : [],
@@ -65,7 +74,7 @@ const planQuotas = (restore: RestoreContext): Decision<PostponedQuotas> =>
       // Workers may have a login of their own.
       const { pods, shards = 1 } = restore.options
       const principal = pods === undefined && shards === 1 ? await world.backup.principal() : null
-      const ownKeys = listOwnKeys(world)
+      const ownKeys = listOwnKeys(world, now)
       const quotas = selectPostponedQuotas(all, principal, new Set([...live.value].filter((key) => !ownKeys.has(key))))
       const setEarly = quotas.filter((quota) => isQuotaAmong(quota, ownKeys))
       return quotas.length === 0 ? none : { target: { quotas, setEarly } }
@@ -75,7 +84,7 @@ const planQuotas = (restore: RestoreContext): Decision<PostponedQuotas> =>
       joinTruncated(quotas.map(describeQuota), 3),
   })
 
-/** Builds the step that removes the postponed quotas again, if an older kdr has begun the run and set them. */
+/** Builds the step that removes the postponed quotas again, if an older kdr has set them before its load. */
 const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Step =>
   act<Pick<PostponedQuotas, 'quotas'>>({
     id: 'lift-own-quotas',
@@ -87,7 +96,7 @@ const liftOwnQuotas = (postponed: Decision<PostponedQuotas>): Step =>
     aspects: ['rights'],
     budget: { expected: seconds(5), deadline: minutes(15) },
     resolve: async (world) => {
-      const none = { nothing: 'this run has set no such quota' }
+      const none = { nothing: 'kdr has set no such quota' }
       const setEarly = postponed.valueOrNull()?.setEarly ?? []
       if (setEarly.length === 0 || [OWN_QUOTAS_STEP_ID, VERIFY_STEP_ID].some(world.hasSettled)) return none
       const live = getAccessPart(await world.survey(['rights']), 'quotas')

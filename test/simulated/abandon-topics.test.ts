@@ -1,4 +1,5 @@
 // What `kdr runs abandon` does with the topics of an unfinished restore, and how the next restore continues.
+import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -245,6 +246,13 @@ it.each(['keep', 'delete'] as const)(
     expect([exit, operators.listAnnotations()['orders']?.length === 0], why).toEqual(['ok', topics === 'keep'])
   },
 )
+
+it('names at its end a topic that the deployment has left unmanaged', async () => {
+  const { loss, run } = await openLoaded(true)
+  new SimOperators(loss.simulation).declare('orders', 3, {}, UNMANAGED_BY_KDR)
+  const { left } = (await abandon(loss, run, DELETE)).verdict
+  expect(left?.find(({ kind }) => kind === 'unmanaged-topics')?.items).toEqual([{ name: 'orders' }])
+})
 
 describe('--topics keep', () => {
   it('asks before retention deletes records', async () => {

@@ -286,8 +286,12 @@ const toState = (presence: Presence) => {
   return { state: (typeof presence === 'boolean' ? presence : presence.value) ? 'present' : 'gone' }
 }
 
+/** Stands for the topics that a rebuild has deployed as unmanaged. No journal names them, so the check reads the marks. */
+export const MARKED_TOPICS: TemporaryChange = { kind: 'unmanaged-topics', run: null, items: [] }
+
 export const checkLeftChanges = (changes: readonly TemporaryChange[], survey: Survey): readonly LeftChange[] =>
   addMarkedApplications(changes, survey).flatMap((change) => {
+    if (change === MARKED_TOPICS) return findMarkedChanges(survey, changes).filter(({ kind }) => kind === change.kind)
     const { pair } = survey
     if (change.side !== undefined && pair === undefined)
       return markUnchecked([change], 'kdr has read only one cluster of the pair')
@@ -301,7 +305,7 @@ export const checkLeftChanges = (changes: readonly TemporaryChange[], survey: Su
 /** Finds the changes that kdr has marked on the platform's objects, apart from those that are already `listed`. */
 export const findMarkedChanges = (
   { members, declarations = NOT_READ }: Survey,
-  listed: readonly LeftChange[] = [],
+  listed: readonly TemporaryChange[] = [],
 ): readonly LeftChange[] => {
   const paused = valueForDisplay(members, []).find(({ operator }) => operator?.pause?.run != null)
   const isPauseNew = paused !== undefined && listLeftItems(listed, 'paused-operator').length === 0

@@ -1,5 +1,7 @@
 // Adds to the verdict of a run what it has left changed.
 
+import { isPairRunKind } from '../../model/pair/pair.ts'
+import { MARKED_TOPICS } from './check.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import { kdr, spellCommands } from '../../model/advice.ts'
 import { type DescribedChange, listLeftItems } from '../../model/left-changes.ts'
@@ -34,8 +36,10 @@ export const reportLeftChanges = async (context: RunContext, folder: RunFolder, 
   if (inherited === undefined && (isFinal || !changed)) return end
 
   const { signal } = deps.interrupt
+  const changes = [...(inherited ?? []), ...readTemporaryChanges(readJournal(folder).lines)]
+  const mayHaveMarks = deps.ports.platform.declarations !== undefined && !isPairRunKind(deps.scenario.id)
   const described = await observeLeftChanges(
-    [...(inherited ?? []), ...readTemporaryChanges(readJournal(folder).lines)],
+mayHaveMarks ? [...changes, MARKED_TOPICS] : changes,
     {
       ports: deps.ports,
       observe: deps.observe,

@@ -1,6 +1,6 @@
 // What `kdr runs abandon` does with the topics of an unfinished restore, and how the next restore continues.
 import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
-import { describe, expect, it } from 'vitest'
+import { describe, expect, it, vi } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
@@ -255,6 +255,18 @@ it('names at its end a topic that the deployment has left unmanaged', async () =
 })
 
 describe('--topics keep', () => {
+  it('makes producers fail the records that they have queued for another number of partitions', async () => {
+    const loss = await openLoss(true)
+    const client = onceAt('plan-fence', () => loss.write('orders'))
+    const run = await killRebuild(loss, 'written-load-data', { client, approver: createDrillApprover(true) })
+    const createAcls = vi.spyOn(loss.simulation.write.restore, 'createAcls')
+    const { why } = await abandon(loss, run, { topics: 'keep' })
+    expect(createAcls.mock.calls.flatMap(([acls]) => acls), why).toContainEqual(
+      expect.objectContaining({ resourceName: 'orders', operation: 'WRITE', permission: 'DENY' }),
+    )
+    expect(listAcls(loss)).toEqual(APP_ACLS)
+  })
+
   it('asks before retention deletes records', async () => {
     const topics = SOURCE_TOPICS.map((each) => (each.name === 'people' ? { ...each, configs: {} } : each))
     const loss = await openLiveLoss({ topics })

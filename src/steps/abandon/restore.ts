@@ -22,7 +22,7 @@ import type { Survey } from '../../model/survey.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { findLiveTopic, isInLoadMode, type LiveTopic } from '../data/find-topic.ts'
 import { indexTopicPlans } from '../restore/context.ts'
-import { describeFenceAcls } from '../restore/fence.ts'
+import { describeFenceAcls, type RaisedFence } from '../restore/fence.ts'
 import type { FenceReceipt } from '../restore/raise-fence.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import type { AbandonedRun } from './close-run.ts'
@@ -31,7 +31,7 @@ export const TOPIC_ASPECTS = ['partitions', 'contents', 'rights', 'registry'] as
 
 export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLackLines'> {
   readonly startedAt: Instant
-  readonly fence: FenceNames & FenceReceipt
+  readonly fence: FenceNames & FenceReceipt & Pick<RaisedFence, 'existing'>
   /** The topics that the run has replaced because clients came first. They may have the records of those clients. */
   readonly replaced: ReadonlySet<string>
   /** The topics in which the run has found records that its fence should have kept out. */
@@ -62,10 +62,11 @@ const listTargets = <T>(lines: readonly JournalLine[], type: 'step.intent' | 'st
 
 const readFence = (lines: readonly JournalLine[]): AbandonedRestore['fence'] => {
   const plan = listTargets<FenceNames & { doubt: string | null }>(lines, 'step.settled', 'plan-fence').at(-1)
-  const raised = listTargets<FenceReceipt>(lines, 'step.settled', 'record-fence').at(-1)
+  const raised = listTargets<RaisedFence>(lines, 'step.settled', 'record-fence').at(-1)
   return {
     topics: plan?.topics ?? [],
     groups: plan?.groups ?? [],
+    existing: raised?.existing ?? [],
     ownPrincipals: raised?.ownPrincipals ?? [],
     obstacle: raised === undefined ? 'the restore has set no DENY ACLs' : (raised.obstacle ?? plan?.doubt ?? null),
   }

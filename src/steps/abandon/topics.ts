@@ -220,7 +220,7 @@ const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
   }
   // After a later restore of a whole backup, no rebuild follows that would lift the fence of a deleted topic.
   const finished = completedBy === undefined ? stillOpen : { ...completedBy.opened, includesLeftovers: true as const }
-  return liftLeftoverFence('abandon-lift-fence', () => (opensAllTopics(restore, choice) ? all : finished))
+  return liftLeftoverFence('abandon-lift-fence', () => (opensAllTopics(restore, choice) ? all : finished), fence.existing)
 }
 
 export const buildTopicTasks = (

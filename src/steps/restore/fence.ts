@@ -81,7 +81,7 @@ export interface FenceTimes {
   readonly fencedAt: string | null
 }
 
-interface RaisedFence extends Omit<FenceReceipt, 'raisedAt'> {
+export interface RaisedFence extends Omit<FenceReceipt, 'raisedAt'> {
   /** When clients were first refused. It is null if the cluster has no authorizer, or kdr 0.4.0 began the run. */
   readonly times: FenceTimes | null
   /**
@@ -349,6 +349,8 @@ interface LiftSpec extends Pick<Step, 'id' | 'title'> {
   readonly names: (world: ReadWorld) => FenceNames & { readonly includesLeftovers?: true }
   /** The fence that this run has raised, or null if the run raises none. */
   readonly raised: Decision<RaisedFence> | null
+  /** The topics that existed when an earlier run raised the fence. */
+  readonly existing?: RaisedFence['existing']
 }
 
 /**
@@ -357,7 +359,7 @@ interface LiftSpec extends Pick<Step, 'id' | 'title'> {
  */
 const prepareRepartitionedTopics = async (
   world: WriteWorld,
-  { existing }: RaisedFence,
+  existing: RaisedFence['existing'],
   { topics }: FenceNames,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -402,7 +404,7 @@ const listLeftoverNames = async (
   return { topics, groups: topics.length === others.topics.length ? others.groups : [] }
 }
 
-const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
+const liftClientFence = ({ id, title, names, raised, existing = [] }: LiftSpec): Step =>
   act<FenceNames>({
     id,
     title,
@@ -433,7 +435,7 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
     preview: (fenced) =>
       `let clients use ${countNames(fenced)}: ${joinTruncated([...fenced.topics, ...fenced.groups])}`,
     act: async (world, fenced, signal) => {
-      if (raised !== null) await prepareRepartitionedTopics(world, raised.value(), fenced, signal)
+      await prepareRepartitionedTopics(world, raised?.value().existing ?? existing, fenced, signal)
       await deleteFenceAcls(world, fenced, signal)
     },
     expect: (now, fenced) =>
@@ -452,8 +454,8 @@ const liftClientFence = ({ id, title, names, raised }: LiftSpec): Step =>
   })
 
 /** Builds a step that lifts the fence of an abandoned recovery, for a restore that raises no fence of its own. */
-export const liftLeftoverFence = (id: string, names: LiftSpec['names']): Step =>
-  liftClientFence({ id, title: 'Lift the fence of an earlier run', names, raised: null })
+export const liftLeftoverFence = (id: string, names: LiftSpec['names'], existing: RaisedFence['existing'] = []): Step =>
+  liftClientFence({ id, title: 'Lift the fence of an earlier run', names, raised: null, existing })
 
 /** Builds the step that lets Kafka Connect read its restored offsets topics, while the fence still denies writes. */
 const allowReading = (raised: Decision<RaisedFence>, listTopics: (world: ReadWorld) => readonly string[]): Step => {

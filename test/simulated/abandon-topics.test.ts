@@ -254,6 +254,15 @@ it('names at its end a topic that the deployment has left unmanaged', async () =
   expect(left?.find(({ kind }) => kind === 'unmanaged-topics')?.items).toEqual([{ name: 'orders' }])
 })
 
+it.each([
+  ['verify-restore', true],
+  ['check-still-stopped', false],
+])('says how the backups continue if the run has opened all topics, and stopped at %s: %s', async (step, expected) => {
+  const loss = await openLoss(false)
+  const { toDo, exit, why } = await abandon(loss, await killRebuild(loss, step), {})
+  expect([exit, toDo.includes('kdr backup create')], why).toEqual(['ok', expected])
+})
+
 describe('--topics keep', () => {
   it('makes producers fail the records that they have queued for another number of partitions', async () => {
     const loss = await openLoss(true)

@@ -40,6 +40,8 @@ export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLac
   readonly kept: ReadonlySet<string>
   /** Whether an earlier `--topics keep` of this run has finished. */
   readonly isKept: boolean
+  /** Whether the run has passed the task that ends the pause of kdr protect. */
+  readonly isNoted: boolean
   /** The groups of the backup, each with the topics that it reads. */
   readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
   readonly connectTopics: readonly string[]
@@ -134,6 +136,7 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
     kept: new Set(kept),
+isNoted: lines.some((line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === 'note-restore'),
     isKept: listChoices(id).includes('keep'),
     readers: order?.groups ?? clients?.readers ?? [],
     connectTopics: order?.connect?.outside ?? [],

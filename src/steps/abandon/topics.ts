@@ -1,6 +1,7 @@
 // Builds the tasks with which `kdr runs abandon` keeps or deletes the topics of an unfinished restore. This file has
 // the first and the last of them, which say what the restore has left and what remains to be done.
 
+import { adviseOnPause } from '../restore/note-restore.ts'
 import { adviseOnCopy, listAbandonedCopies } from '../../backup/recover/saved-copies.ts'
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { matchRunTopic } from '../../backup/restore/restore-run.ts'
@@ -170,6 +171,14 @@ const adviseOnRetention = ({ plan, options }: AbandonedRestore, now: Survey): Fo
   return topics.length > 0 && { text, topics, command: formatRetentionCommand(options) }
 }
 
+/** With unfinished topics, `keepTopics` gives this advice, or the next restore ends the pause. */
+const adviseOnBackups = (restore: AbandonedRestore): FollowUp<Message> | false => {
+  const { isNoted, completedBy, options } = restore
+  const isOfCluster = options.topics.length === 0 && options.topicPrefix === null
+  const mayBePaused = isOfCluster && !isNoted && completedBy === undefined && !needsTopicChoice(restore)
+  return mayBePaused && adviseOnPause(restore, 'the run has not recorded its restore in the store')
+}
+
 const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySources): Step =>
   inspect<readonly FollowUp<Message>[]>({
     id: 'abandon-report-topics',
@@ -182,7 +191,7 @@ const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySo
       if (!('target' in found)) return found
       const remaining =
         choice === 'delete' ? adviseOnRemainingTopics(restore, found.target.present) : [adviseOnRetention(restore, now)]
-      return { target: compact([...(await adviseOnCopies(world, restore, sources)), ...remaining]) }
+      return { target: compact([...(await adviseOnCopies(world, restore, sources)), ...remaining, adviseOnBackups(restore)]) }
     },
     isRoutine: () => true,
     followUps: (followUps) => followUps,

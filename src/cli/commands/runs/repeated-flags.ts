@@ -2,6 +2,8 @@
 //
 // These flags change nothing, because a run keeps the options with which it was approved. So each must have the same
 // value as before. Only --connect-stopped may be added, because it confirms that the Connect workers are stopped now.
+import { RESTORE_KINDS } from '../../../backup/restore/restore-run.ts'
+import { advise, kdr } from '../../../model/advice.ts'
 import { isDeepStrictEqual, parseArgs } from 'node:util'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import type { RunStarted } from '../../../engine/events.ts'
@@ -22,6 +24,9 @@ const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec, ab
 
 /** The flags of dry runs, which cannot be resumed. */
 const REHEARSAL_FLAGS = ['dry-run', 'assume-failure']
+
+/** The flags that choose records. A restore with other values refuses to build on an unfinished one. */
+const RECORD_FLAGS = ['backup', 'to-time', 'retained-only', 'exclude-topic', 'offsets']
 
 /** Returns the long name of a flag: `to-time` for `--to-time <time>`. */
 const getLongName = (syntax: string): string => /--([\w-]+)/.exec(syntax)?.[1] ?? syntax
@@ -143,9 +148,11 @@ export const requireSameFlags = (
     if (isSameValue(value, before?.value) || isSameValue(value, deriveFlagValues(started)[name])) continue
 
     const difference = before === undefined ? `did not begin with ${text}` : `began with ${before.text}, not ${text}`
+    const needsAbandon = RECORD_FLAGS.includes(name) && RESTORE_KINDS.some((kind) => kind === started.scenario)
+    const first = needsAbandon ? advise`run ${kdr('runs', 'abandon', started.run, '--topics', 'delete')}, then ` : ''
     throw usageError(
       `run ${started.run} ${difference}, and a resume cannot change the options of its run`,
-      `leave out --${name} to continue the run as it began; to change it, repeat the first command with ${text}`,
+      advise`leave out --${name} to continue the run as it began; to change it, ${first}repeat the first command with ${text}`,
     )
   }
 }

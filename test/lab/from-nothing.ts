@@ -31,6 +31,9 @@ export const openConfiguredCluster = (platform: object, env: Readonly<Record<str
   return {
     home,
     clear,
+    flags,
+    /** Runs kdr without `flags`. */
+    kdr: (args: readonly string[], options: Parameters<typeof kdr>[1] = {}) => kdr(args, { ...options, env }),
     useDeployment: (...deployment: readonly string[]) =>
       writeFileSync(
         config,

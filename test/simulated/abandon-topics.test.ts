@@ -1,6 +1,7 @@
 // What `kdr runs abandon` does with the topics of an unfinished restore, and how the next restore continues.
-import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
+
 import { describe, expect, it, vi } from 'vitest'
+import { UNMANAGED_BY_KDR } from '../../src/adapters/kubernetes/strimzi/topics.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
@@ -270,9 +271,10 @@ describe('--topics keep', () => {
     const run = await killRebuild(loss, 'written-load-data', { client, approver: createDrillApprover(true) })
     const createAcls = vi.spyOn(loss.simulation.write.restore, 'createAcls')
     const { why } = await abandon(loss, run, { topics: 'keep' })
-    expect(createAcls.mock.calls.flatMap(([acls]) => acls), why).toContainEqual(
-      expect.objectContaining({ resourceName: 'orders', operation: 'WRITE', permission: 'DENY' }),
-    )
+    expect(
+      createAcls.mock.calls.flatMap(([acls]) => acls),
+      why,
+    ).toContainEqual(expect.objectContaining({ resourceName: 'orders', operation: 'WRITE', permission: 'DENY' }))
     expect(listAcls(loss)).toEqual(APP_ACLS)
   })
 

@@ -88,28 +88,31 @@ it.each([
   ['keep', false, ALL],
   ['delete', false, [OTHER]],
   ['delete', true, ALL],
-] as const)('kdr runs abandon --topics %s leaves the quotas that the next step needs (older kdr: %s)', async (topics, isOld, expected) => {
-  const loss = await openLostCluster({ rights: { quotas: ALL } })
-  const { deps } = composeRebuild(loss)
-  const { store, simulation } = loss
-  const saveOptions = async () => ({ encryption: null, kdrVersion: '0', holder: 'test' })
-  const sources = {
-    ...NO_SCENARIO_SOURCES,
-    archives: openArchiveSource(store, null, simulation.clock),
-    openStore: async () => ({ store, keyring: null, saveOptions }),
-  }
-  const load = watchLoad(simulation)
-  load.failOnce()
-  const steps: typeof deps.scenario.steps = (options) => omitPlan(deps.scenario.steps(options))
-  const { run } = await executeRun(isOld ? { ...deps, scenario: { ...deps.scenario, steps } } : deps)
-  const result = await executeRun(
-    await composeAbandon(deps as RunDeps<unknown>, run, { sources, options: { topics, producersStopped: true } }),
-  )
-  expect(result.outcome, result.why).toBe('abandoned')
-  expect(listQuotas(loss.simulation)).toEqual(toKeys(expected))
-  if (topics === 'keep') return
+] as const)(
+  'kdr runs abandon --topics %s leaves the quotas that the next step needs (older kdr: %s)',
+  async (topics, isOld, expected) => {
+    const loss = await openLostCluster({ rights: { quotas: ALL } })
+    const { deps } = composeRebuild(loss)
+    const { store, simulation } = loss
+    const saveOptions = async () => ({ encryption: null, kdrVersion: '0', holder: 'test' })
+    const sources = {
+      ...NO_SCENARIO_SOURCES,
+      archives: openArchiveSource(store, null, simulation.clock),
+      openStore: async () => ({ store, keyring: null, saveOptions }),
+    }
+    const load = watchLoad(simulation)
+    load.failOnce()
+    const steps: typeof deps.scenario.steps = (options) => omitPlan(deps.scenario.steps(options))
+    const { run } = await executeRun(isOld ? { ...deps, scenario: { ...deps.scenario, steps } } : deps)
+    const result = await executeRun(
+      await composeAbandon(deps as RunDeps<unknown>, run, { sources, options: { topics, producersStopped: true } }),
+    )
+    expect(result.outcome, result.why).toBe('abandoned')
+    expect(listQuotas(loss.simulation)).toEqual(toKeys(expected))
+    if (topics === 'keep') return
 
-  load.seen.clear()
-  const { why } = await executeRun(composeRebuild(loss).deps)
-  expect([load.list(), listQuotas(simulation)], why).toEqual([toKeys([OTHER]), toKeys(ALL)])
-})
+    load.seen.clear()
+    const { why } = await executeRun(composeRebuild(loss).deps)
+    expect([load.list(), listQuotas(simulation)], why).toEqual([toKeys([OTHER]), toKeys(ALL)])
+  },
+)

@@ -1,10 +1,9 @@
 // Adds to the verdict of a run what it has left changed.
 
-import { isPairRunKind } from '../../model/pair/pair.ts'
-import { MARKED_TOPICS } from './check.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import { kdr, spellCommands } from '../../model/advice.ts'
 import { type DescribedChange, listLeftItems } from '../../model/left-changes.ts'
+import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { RunFolder } from '../../ports/run-store.ts'
 import { seconds } from '../../units.ts'
@@ -13,6 +12,7 @@ import { CREATE_SETS_STEP } from '../cut-off-sets.ts'
 import { readJournal } from '../journal.ts'
 import { isRunFinal } from '../run-state.ts'
 import type { JudgedRun } from '../verdict.ts'
+import { MARKED_TOPICS } from './check.ts'
 import { readTemporaryChanges } from './journal.ts'
 import { observeLeftChanges } from './observe.ts'
 
@@ -38,19 +38,16 @@ export const reportLeftChanges = async (context: RunContext, folder: RunFolder, 
   const { signal } = deps.interrupt
   const changes = [...(inherited ?? []), ...readTemporaryChanges(readJournal(folder).lines)]
   const mayHaveMarks = deps.ports.platform.declarations !== undefined && !isPairRunKind(deps.scenario.id)
-  const described = await observeLeftChanges(
-mayHaveMarks ? [...changes, MARKED_TOPICS] : changes,
-    {
-      ports: deps.ports,
-      observe: deps.observe,
-      survey: surveyMemory.last,
-      ...(signal.aborted
-        ? { timeout: CHECK_TIMEOUT_MS.interrupted }
-        : { timeout: deps.timeout ?? CHECK_TIMEOUT_MS.usual, signal }),
-      findFolder: (run) => folder.path.replace(folder.id, run),
-      isAbandoned: (run) => run !== folder.id && (changed || isFinal),
-    },
-  )
+  const described = await observeLeftChanges(mayHaveMarks ? [...changes, MARKED_TOPICS] : changes, {
+    ports: deps.ports,
+    observe: deps.observe,
+    survey: surveyMemory.last,
+    ...(signal.aborted
+      ? { timeout: CHECK_TIMEOUT_MS.interrupted }
+      : { timeout: deps.timeout ?? CHECK_TIMEOUT_MS.usual, signal }),
+    findFolder: (run) => folder.path.replace(folder.id, run),
+    isAbandoned: (run) => run !== folder.id && (changed || isFinal),
+  })
   const left = spellCommands(described, deps.selection)
   const own = left.filter(({ run }) => run === folder.id)
   const followUps = [...toFenceFollowUps(own), ...(end.verdict.followUps ?? [])]

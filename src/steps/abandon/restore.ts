@@ -136,7 +136,9 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
     kept: new Set(kept),
-isNoted: lines.some((line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === 'note-restore'),
+    isNoted: lines.some(
+      (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === 'note-restore',
+    ),
     isKept: listChoices(id).includes('keep'),
     readers: order?.groups ?? clients?.readers ?? [],
     connectTopics: order?.connect?.outside ?? [],

@@ -1,7 +1,6 @@
 // Builds the tasks with which `kdr runs abandon` keeps or deletes the topics of an unfinished restore. This file has
 // the first and the last of them, which say what the restore has left and what remains to be done.
 
-import { adviseOnPause } from '../restore/note-restore.ts'
 import { adviseOnCopy, listAbandonedCopies } from '../../backup/recover/saved-copies.ts'
 import { formatRetentionCommand } from '../../backup/restore/options.ts'
 import { matchRunTopic } from '../../backup/restore/restore-run.ts'
@@ -23,6 +22,7 @@ import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
 import { toFoundTopic } from '../restore/earlier-restores.ts'
 import { liftLeftoverFence } from '../restore/fence.ts'
+import { adviseOnPause } from '../restore/note-restore.ts'
 import { setPostponedQuotas } from '../restore/quotas.ts'
 import type { AbandonedRun } from './close-run.ts'
 import type { CopySources } from './copies.ts'
@@ -191,7 +191,9 @@ const reportTopics = (restore: AbandonedRestore, choice: Choice, sources: CopySo
       if (!('target' in found)) return found
       const remaining =
         choice === 'delete' ? adviseOnRemainingTopics(restore, found.target.present) : [adviseOnRetention(restore, now)]
-      return { target: compact([...(await adviseOnCopies(world, restore, sources)), ...remaining, adviseOnBackups(restore)]) }
+      return {
+        target: compact([...(await adviseOnCopies(world, restore, sources)), ...remaining, adviseOnBackups(restore)]),
+      }
     },
     isRoutine: () => true,
     followUps: (followUps) => followUps,
@@ -229,7 +231,11 @@ const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
   }
   // After a later restore of a whole backup, no rebuild follows that would lift the fence of a deleted topic.
   const finished = completedBy === undefined ? stillOpen : { ...completedBy.opened, includesLeftovers: true as const }
-  return liftLeftoverFence('abandon-lift-fence', () => (opensAllTopics(restore, choice) ? all : finished), fence.existing)
+  return liftLeftoverFence(
+    'abandon-lift-fence',
+    () => (opensAllTopics(restore, choice) ? all : finished),
+    fence.existing,
+  )
 }
 
 export const buildTopicTasks = (

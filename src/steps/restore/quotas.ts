@@ -1,7 +1,6 @@
 // The steps that restore quotas. Those that may apply to kdr itself are set after the load, which they would throttle.
 // The others are set before it.
-import type { Survey } from '../../model/survey.ts'
-import { listPastRestores } from './earlier-restores.ts'
+
 import { hasFilledCluster } from '../../backup/restore/restore-run.ts'
 import { joinTruncated } from '../../collections.ts'
 import { readJournal } from '../../engine/journal.ts'
@@ -10,6 +9,7 @@ import { findLack } from '../../model/capabilities.ts'
 import { type ClientQuota, toQuotaKeys } from '../../model/contents.ts'
 import { mapKnown } from '../../model/known.ts'
 import { buildQuotaArgs, describeQuota, isQuotaAmong, selectPostponedQuotas, splitQuotas } from '../../model/quotas.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -21,6 +21,7 @@ import {
   restoresMetadata,
   VERIFY_STEP_ID,
 } from './context.ts'
+import { listPastRestores } from './earlier-restores.ts'
 import { createMissingQuotas, type MissingNamesTarget, QUOTAS_STEP_ID, selectQuotasToRestore } from './permissions.ts'
 
 const OWN_QUOTAS_STEP_ID = 'restore-own-quotas'

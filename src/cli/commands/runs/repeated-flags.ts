@@ -2,13 +2,14 @@
 //
 // These flags change nothing, because a run keeps the options with which it was approved. So each must have the same
 // value as before. Only --connect-stopped may be added, because it confirms that the Connect workers are stopped now.
-import { RESTORE_KINDS } from '../../../backup/restore/restore-run.ts'
-import { advise, kdr } from '../../../model/advice.ts'
+
 import { isDeepStrictEqual, parseArgs } from 'node:util'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { RESTORE_KINDS } from '../../../backup/restore/restore-run.ts'
 import type { RunStarted } from '../../../engine/events.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { usageError } from '../../../errors.ts'
+import { advise, kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'

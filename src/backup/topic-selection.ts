@@ -202,9 +202,7 @@ export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'l
     .flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [] : [topic]))
     .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))
 
-export type BackupScope = 'cluster' | 'some-topics' | 'saved-copy'
-
-export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_out'>): BackupScope => {
+export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_out'>) => {
   if (isSavedCopy(manifest)) return 'saved-copy'
   return listTopicsLeftOutOfBackup(manifest).length === 0 ? 'cluster' : 'some-topics'
 }

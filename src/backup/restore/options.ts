@@ -9,7 +9,6 @@ import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { formatInstant, type Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
-import type { BackupScope } from '../topic-selection.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
 export interface RestoreOptions {
@@ -132,7 +131,7 @@ export interface ChosenBackup {
   readonly lossy: string | null
   readonly date: string
   /** What the backup was made of. Null if kdr 0.5.0 or older has chosen it. */
-  readonly scope: BackupScope | null
+  readonly scope: 'cluster' | 'some-topics' | 'saved-copy' | null
 }
 
 /** One archive of a chain. */

@@ -80,7 +80,7 @@ export const testAbandonWithKeep = (subject: AbandonSubject): void => {
     const started = await paste(findUndo(kept, 'stopped-applications'), '--allow change')
     expect([started.verdict.left, await describeApplications()], JSON.stringify(started)).toEqual([[], before])
     const toDo = kept.followUps?.flatMap(({ command }) => command ?? []) ?? []
-    expect(toDo).toEqual([expect.stringContaining('backup create')])
+    expect(toDo).toEqual([expect.stringContaining('backup create'), expect.stringContaining('--accept-reset')])
     for (const command of toDo) await paste(command)
 
     expect(await runInBroker(`kafka-acls ${SERVER} --list`)).not.toContain('DENY')

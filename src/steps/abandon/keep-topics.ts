@@ -41,6 +41,7 @@ import {
   type AbandonedRestore,
   findRestoredTopics,
   isChangedByRun,
+  isRestoreOfCluster,
   listTopicNames,
   type RestoredTopic,
   type RestoredTopics,
@@ -255,6 +256,10 @@ const listConsequences = (restore: AbandonedRestore, kept: KeptTopics): readonly
     {
       text: 'if the backups are paused, let them continue with a full backup of the topics as they are',
       command: formatBackupCommand(restore),
+    },
+    isRestoreOfCluster(restore) && {
+      text: 'if you do without the missing records, accept that, or the diagnosis goes on reporting lost data',
+      command: kdr('assess', '--accept-reset', '--store', restore.options.store),
     },
   ])
 }

@@ -149,6 +149,9 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
 const listLoadedTopics = ({ topics, options }: RestoreRun): readonly RunTopic[] =>
   options.what === 'metadata' ? [] : [...topics.values()].filter(({ isWithoutRecords }) => !isWithoutRecords)
 
+export const isRestoreOfCluster = ({ options }: RestoreRun): boolean =>
+  options.topics.length === 0 && options.topicPrefix === null
+
 export const hasChangedTopics = (restore: RestoreRun): boolean =>
   listLoadedTopics(restore).some(({ state }) => state !== 'planned')
 

@@ -33,6 +33,7 @@ import {
   findRestoredTopics,
   hasChangedTopics,
   isChangedByRun,
+  isRestoreOfCluster,
   listTopicNames,
   needsTopicChoice,
   REASONS_TO_STAY,
@@ -173,9 +174,8 @@ const adviseOnRetention = ({ plan, options }: AbandonedRestore, now: Survey): Fo
 
 /** With unfinished topics, `keepTopics` gives this advice, or the next restore ends the pause. */
 const adviseOnBackups = (restore: AbandonedRestore): FollowUp<Message> | false => {
-  const { isNoted, completedBy, options } = restore
-  const isOfCluster = options.topics.length === 0 && options.topicPrefix === null
-  const mayBePaused = isOfCluster && !isNoted && completedBy === undefined && !needsTopicChoice(restore)
+  const { isNoted, completedBy } = restore
+  const mayBePaused = isRestoreOfCluster(restore) && !isNoted && completedBy === undefined && !needsTopicChoice(restore)
   return mayBePaused && adviseOnPause(restore, 'the run has not recorded its restore in the store')
 }
 

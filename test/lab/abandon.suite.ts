@@ -10,6 +10,8 @@ export const makeAuthorizingNodeEnv = (host: string) => ({
   ...makeSingleNodeEnv(host),
   KAFKA_AUTHORIZER_CLASS_NAME: 'org.apache.kafka.metadata.authorizer.StandardAuthorizer',
   KAFKA_SUPER_USERS: 'User:ANONYMOUS',
+  KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: '1',
+  KAFKA_TRANSACTION_STATE_LOG_MIN_ISR: '1',
 })
 
 /** One broker with its applications. */

@@ -1,7 +1,7 @@
 // Tells a missed answer from an outage. An answer is missed if its server may be running, and has not refused kdr.
 
 import { isPlainObject } from '../collections.ts'
-import { hasCode, KdrError } from '../errors.ts'
+import { hasCode, KdrError, unlessAborted } from '../errors.ts'
 import { isKnownFalse, isKnownTrue, isUnknownBecause, type Known, mayStillCome, toUnknownCode } from './known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from './node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from './survey.ts'
@@ -200,3 +200,10 @@ export const isMissedAnswer = (error: unknown): boolean =>
 
 export const isUnansweredChange = (error: unknown): boolean =>
   isMissedAnswer(error) || hasCode(error, 'outcome-unknown')
+
+/** For the `catch` of a task that goes on after a refusal. A missed answer is no refusal, and is left to the engine. */
+export const onRefusal = <T>(signal: AbortSignal, fallback: (error: unknown) => T) =>
+  unlessAborted(signal, (error) => {
+    if (isUnansweredChange(error)) throw error
+    return fallback(error)
+  })

@@ -3,6 +3,7 @@
 import { expect, it } from 'vitest'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../src/backup/restore/options.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { KdrError } from '../../src/errors.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild } from './complete-loss-setup.ts'
@@ -86,4 +87,21 @@ it('recreates the users although the first answer about them is missed', async (
   const { deps } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
   await missAnswers(deps, ['restore-users'], hide('rights'), 1)
   expect(loss.simulation.state.security.users).toEqual([{ user: 'alice', mechanisms }])
+})
+
+it('restores a broker setting at the resume if its request got no answer', async () => {
+  const loss = await lostWith({ '2': { 'num.io.threads': '16' } })
+  const { state } = loss.simulation
+  const { deps } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
+  state.hooks.hangs = (call) => {
+    if (call === 'kafka.alterConfigs') throw new KdrError('the connection was reset', { code: 'outcome-unknown' })
+    return false
+  }
+  const { run, why } = await executeRun(deps)
+  expect(why).toContain('1 of 1 setting not set yet')
+  state.hooks.hangs = () => false
+  await executeRun(deps, run)
+  expect(await loss.simulation.ports.backup.brokerSettings(NO_ABORT)).toMatchObject({
+    value: [{ broker: 2, configs: { 'num.io.threads': '16' } }],
+  })
 })

@@ -18,6 +18,14 @@ it.each(FIVE_SCENARIOS)('%s ends as usual if one call is disturbed', async (id) 
   expect(await listDifferences(cases.filter((_, at) => (at + SEED) % 44 === 0))).toEqual([])
 })
 
+it('gives up neither the fence nor a user after a missed answer', async () => {
+  const { cases, listDifferences } = await planDisturbances('complete-loss', SEED)
+  const names = ['fence-clients restore.createAcls', 'fence-clients backup.acls', 'restore-users restore.setScramUser']
+  const chosen = cases.filter(({ task, name, how }) => how === 'fails' && names.includes(`${task} ${name}`))
+  expect(chosen).toHaveLength(names.length)
+  expect(await listDifferences(chosen)).toEqual([])
+})
+
 const refuse = () => {
   throw new KdrError('pods is forbidden', { code: 'forbidden' })
 }

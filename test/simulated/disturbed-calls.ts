@@ -1,7 +1,9 @@
 // Disturbs one call to a port in the recovery of a scenario's usual fault, and compares the run with an undisturbed one.
 
+import { compact } from '../../src/collections.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
+import { isHarmlessEffect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { interceptRequests, type RequestInterceptor } from '../../src/ports/intercept.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
@@ -61,6 +63,7 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
   const calls: Call[] = []
   let task = { id: '', isProbe: false }
   let silence = { port: '', until: 0 }
+  const givenUp = new Map<string, string | undefined>()
   let isWriting = false
   let losesAnswer = false
   simulation.state.hooks.hangs = (name) => {
@@ -86,6 +89,8 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
     write: interceptRequests(deps.write, markWrite),
     events: (event) => {
       if (event.type === 'step.started') task = { id: event.step, isProbe: event.effect === 'probe' }
+      if (event.type === 'step.settled' && !isHarmlessEffect(event.effect))
+        givenUp.set(event.key, event.warning && event.detail)
     },
   }
 
@@ -97,7 +102,7 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
   // A disturbance takes time, so the run may miss its RTO.
   const outcome = result.exit === 'breached' ? 'ok' : result.exit
   const ending = `${outcome}, ${result.rpoRecords} lost, ${simulation.world.lost().length} gone`
-  return { calls, ending, facts: describeEnd(simulation), why: result.why }
+  return { calls, ending, facts: [...describeEnd(simulation), ...compact([...givenUp.values()])], why: result.why }
 }
 
 /** Lists each distinct call of each task with each disturbance. `seed` chooses among the repetitions of a call. */

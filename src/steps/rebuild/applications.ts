@@ -5,6 +5,7 @@
 //
 // An application's `savedReplicas` field is the number of instances that it had when kdr stopped it. A "pattern"
 // is an entry of the configuration that selects several applications.
+
 import { groupBy, pick, unique } from '../../collections.ts'
 import { act, type Decision, decide, doneWith, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -16,6 +17,7 @@ import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } fr
 import { advise, adviseDoctor, type Message, spellCommands } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { known, valueForDisplay } from '../../model/known.ts'
+import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { adviseToolPause } from '../../model/node.ts'
 import {
   type ApplicationRole,
@@ -486,15 +488,19 @@ export const startApplications = (
   /** Scales the application up, without waiting until it is ready. */
   const scaleUp = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
     const { builder } = world.change.platform
-    const now = await world.survey(['applications'], ({ applications }) => [applications])
-    if (!hasFacts(now, 'applications')) throw new Error(explainUnread(now, 'applications').unknown)
+    const findStopped = async () => {
+      const now = await world.survey(['applications'], ({ applications }) => [applications])
+      if (!hasFacts(now, 'applications')) throw new Error(explainUnread(now, 'applications').unknown)
+      return isStopped(now, name) ? findSurveyedApplication(now, name) : undefined
+    }
 
-    const application = findSurveyedApplication(now, name)
-    if (application === undefined || !isStopped(now, name)) return
+    const application = await findStopped()
+    if (application === undefined) return
     try {
       if (!mustRun) await builder?.prepare?.(name, signal)
       await builder?.release(application, replicas, signal)
     } catch (error) {
+      if (isUnansweredChange(error) && (await findStopped()) === undefined) return
       found.startErrors?.set(name, errorMessage(error))
       throw error
     }

@@ -1,13 +1,15 @@
 // The steps that restore two things which no deployment file has: SCRAM users, and broker settings that were changed at
 // run time. The users' passwords come from kdr's configuration: Kafka does not reveal them, so no backup has them.
+
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { unique } from '../../collections.ts'
 import type { Step } from '../../engine/step.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
 import { type Known, valueOrSafeChoice } from '../../model/known.ts'
+import { onRefusal } from '../../model/missed-answers.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewScramCredential } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -91,7 +93,7 @@ export const createMissingUsers = (
         const problem = password.known
           ? await world.change.restore
               .setScramUser({ ...login, password: password.value }, signal)
-              .catch(unlessAborted(signal, errorMessage))
+              .catch(onRefusal(signal, errorMessage))
           : password.why
         if (typeof problem === 'string') refused.set(name, `${login.user}: ${problem}`)
       }
@@ -190,7 +192,7 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       const settings = listBackedUpSettings(await readChosenMetadata(restore, world, signal))
       for (const { broker, key, value, name } of settings) {
         if (value === null || !selected.has(name)) continue
-        const onRefused = unlessAborted(signal, (error) =>
+        const onRefused = onRefusal(signal, (error) =>
           refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`),
         )
         await world.change.kafka
@@ -203,7 +205,7 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
         return { state: 'unknown', detail: `the settings of the brokers could not be read: ${existing.why}` }
       const pending = names.filter((name) => !existing.value.has(name) && !refused.has(name))
       if (pending.length > 0)
-        return { state: 'under-way', detail: `${pending.length} of ${plural(names.length, 'setting')} not set yet` }
+        return { state: 'not-started', detail: `${pending.length} of ${plural(names.length, 'setting')} not set yet` }
       const notSet = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 10)}`
       return {
         state: 'done',

@@ -34,6 +34,7 @@ import {
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { isFenceMarker, listFenceMarkerNames, omitFenceAcls } from '../../model/fence-acls.ts'
 import { isUnknownBecause, type Known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isMissedAnswer } from '../../model/missed-answers.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
@@ -179,7 +180,9 @@ const resolvePlan = async (source: FenceSource, world: ReadWorld): Promise<Fence
   // A Kubernetes user operator removes the ACLs that it does not know, and would do so with a DENY for one of its
   // users. The forecast is null without such an operator, and undefined if it could not be made.
   const principals = listFenceCandidates(names, [...liveAcls.value, ...restoredAcls])
-  const forecast = await forecastAccess(world, { acls: principals.map(buildProbeDenial) }).catch(() => undefined)
+  const forecast = await forecastAccess(world, { acls: principals.map(buildProbeDenial) }).catch((error) => {
+    if (isMissedAnswer(error)) throw error
+  })
   if (forecast === undefined) return planNoFence('kdr cannot see whether an operator would remove the fence')
 
   const candidates = principals.filter((each) => !forecast?.removed.some(({ principal }) => principal === each))

@@ -4,12 +4,15 @@
 // 2. creates the fence for the other principals, together with "marker" ACLs, by which any later run can tell the
 //    fence's DENY ACLs from the user's own;
 // 3. checks that kdr can still read the topics, and removes the fence if anything has failed.
+
 import { compact, unique } from '../../collections.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import { ANY_USER } from '../../judgement/acls.ts'
 import { type FenceNames, listAclsToLift, planFenceAcls, planVisibleFence } from '../../judgement/client-fence.ts'
 import { type AclBinding, toAclKey } from '../../model/contents.ts'
 import { FENCE_PROBE_PREFIX, isFenceMarker, toFenceMarker } from '../../model/fence-acls.ts'
+import { mayStillCome } from '../../model/known.ts'
+import { onRefusal } from '../../model/missed-answers.ts'
 import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { formatInstant, minutes, seconds } from '../../units.ts'
@@ -51,8 +54,8 @@ const PROBE_GRANT: AclBinding = {
 const readAcls = async (world: WriteWorld, signal: AbortSignal): Promise<readonly AclBinding[]> => {
   const schedule = { every: seconds(1), timeout: seconds(30), signal }
   const acls = await poll(world.clock, () => world.backup.acls(signal), { ...schedule, until: ({ known }) => known })
-  if (!acls.known) throw new Error(`ACLs could not be read: ${acls.why}`)
-  return acls.value
+  if (acls.known) return acls.value
+  throw new KdrError(`ACLs could not be read: ${acls.why}`, { code: mayStillCome(acls) ? 'broker-silent' : 'not-seen' })
 }
 
 const waitForAcls = async (world: WriteWorld, acls: readonly AclBinding[], signal: AbortSignal): Promise<void> => {
@@ -190,20 +193,19 @@ const probeAndDeny = async (world: WriteWorld, request: FenceRequest, signal: Ab
 }
 
 /**
- * Creates the fence. If that fails, it returns the reason instead of throwing, because a restore also works without a
- * fence. It throws only if it cannot remove the ACLs of the failed attempt.
+ * Creates the fence. If the cluster refuses it, this returns the reason, because a restore also works without a fence.
+ * It throws after a missed answer, and if it cannot remove the ACLs of the failed attempt.
  */
-export const raiseClientFence = async (
+export const raiseClientFence = (
   world: WriteWorld,
   request: FenceRequest,
   signal: AbortSignal,
-): Promise<FenceReceipt> => {
-  try {
-    return await probeAndDeny(world, request, signal)
-  } catch (error) {
-    // Wait until the brokers list the ACLs that were just created, because kdr deletes only those that it can list.
-    await world.clock.sleep(ACL_PROPAGATION_MS, signal)
-    await deleteFenceAcls(world, request, signal)
-    return { obstacle: `the fence has failed: ${errorMessage(error)}`, ownPrincipals: [] }
-  }
-}
+): Promise<FenceReceipt> =>
+  probeAndDeny(world, request, signal).catch(
+    onRefusal(signal, async (error) => {
+      // Wait until the brokers list the ACLs that were just created, because kdr deletes only those that it can list.
+      await world.clock.sleep(ACL_PROPAGATION_MS, signal)
+      await deleteFenceAcls(world, request, signal)
+      return { obstacle: `the fence has failed: ${errorMessage(error)}`, ownPrincipals: [] }
+    }),
+  )

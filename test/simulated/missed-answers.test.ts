@@ -5,6 +5,7 @@ import { mapKnown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
 import { openPair } from './failover-setup.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -26,6 +27,30 @@ it.each([
 
   expect(await disturbed.readEnd(), result.why).toEqual(await usual.readEnd())
   expect(result, result.why).toMatchObject({ exit: 'ok', missed: times })
+})
+
+it.each(
+  (['kraft', 'zookeeper'] as const).flatMap((mode) =>
+    (['members', 'brokers', 'coordination', 'partitions'] as const).map((fact) => [mode, fact] as const),
+  ),
+)('starts every node with %s although the first survey of each task misses the %s', async (mode, fact) => {
+  const simulation = openSimulation({ mode })
+  for (const broker of [1, 2, 3]) await simulation.faults.inject('kill-broker', { broker }, NO_ABORT)
+  await simulation.faults.inject(mode === 'kraft' ? 'stop-controllers' : 'stop-zookeeper', {}, NO_ABORT)
+  await simulation.clock.sleep(seconds(30))
+  const { deps } = composeRun(simulation, { scenario: quorumRunbook })
+  let surveys = 1
+  const result = await executeRun({
+    ...deps,
+    events: ({ type }) => {
+      if (type === 'step.started') surveys = 0
+    },
+    observe: async (...asked) => {
+      const now = await deps.observe(...asked)
+      return asked[0].includes(fact) && surveys++ === 0 ? hide(fact)(now) : now
+    },
+  })
+  expect(result, result.why).toMatchObject({ exit: 'ok', rpoRecords: 0 })
 })
 
 const openDeadBroker = async () => {

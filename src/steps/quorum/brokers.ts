@@ -18,6 +18,7 @@ import {
 } from '../../engine/step.ts'
 import {
   findMissedPing,
+  findUnknownStatus,
   getBrokerStatus,
   hasQuorum,
   isBrokerUp,
@@ -374,7 +375,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       if (isProjected(now)) return { target: { left } }
 
       const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
-      const unread = findMissedPing(now, ids)
+      const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
       const blocked = advise`the quorum is back, but not every broker: ${joinAdvice(left, '; ')}`
       // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, or elect leaders.

@@ -308,6 +308,8 @@ export interface ReplicaOnDisk {
    * were committed earlier are below this offset.
    */
   readonly epochStart: number | null
+  /** The epochs before that one, in the form of leader-epochs.ts. Omitted: there is none. */
+  readonly earlierEpochs?: string
   /** The leader epoch of the last record; null: the last segment has none. */
   readonly written: number | null
   /** The latest timestamp of the last records, from the producer's or the broker's clock; null: they have none. */

@@ -25,8 +25,9 @@ describe('random incidents', () => {
 
 describe('random outages of nine brokers', () => {
   const count = ONE === undefined ? Number(process.env['KDR_SEEDS'] ?? 16) : 1
-  // With seed 410, only a disk that kdr may not read has the last record of a partition.
-  it.each([...new Set([...Array.from({ length: count }, (_, at) => FIRST + at), 410])])(
+  // With seed 410, only a disk that kdr may not read has the last record of a partition. With 376, a broker has led
+  // with an empty log for two epochs.
+  it.each([...new Set([...Array.from({ length: count }, (_, at) => FIRST + at), 376, 410])])(
     'break no safety invariant with seed %i',
     async (seed) => {
       const { story, result, problems } = await runChaosCase(drawNineBrokerCase(seed))

@@ -8,6 +8,7 @@ import { inChunks } from '../../collections.ts'
 import { errorMessage, onCode } from '../../errors.ts'
 import { EPOCH_ENTRY_PATTERN, OFFSET_ENTRY_PATTERN } from '../../model/damaged-files/formats.ts'
 import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
+import { pickEarlierEpochs } from '../../model/leader-epochs.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { MIB } from '../../units.ts'
 import { type ChunkCollector, createChunkCollector, type TarEntrySource } from '../system/tar.ts'
@@ -111,7 +112,8 @@ const toReplica = (
   const parsed = parsePartitionDirName(name)
   if (parsed === null) return []
 
-  const [epoch, start] = parseCheckpointLines(epochs, EPOCH_ENTRY_PATTERN).at(-1)?.split(' ') ?? []
+  const epochEntries = parseCheckpointLines(epochs, EPOCH_ENTRY_PATTERN)
+  const [epoch, start] = epochEntries.at(-1)?.split(' ') ?? []
   const { end, writtenAt, ...last } = segment.end
   return [
     {
@@ -127,6 +129,7 @@ const toReplica = (
       highWatermark: watermarks.get(name) ?? null,
       epoch: epoch === undefined ? null : Number(epoch),
       epochStart: start === undefined ? null : Number(start),
+      ...pickEarlierEpochs(epochEntries),
     },
   ]
 }

@@ -1,5 +1,6 @@
 // The simulated platform, which stands in for Kubernetes, Docker or local processes. It lists, starts and stops nodes,
 // and reads their disks. It refuses a change under the same conditions as the real platforms.
+import { pickEarlierEpochs } from '../../model/leader-epochs.ts'
 import { Duplex } from 'node:stream'
 import { pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -181,6 +182,7 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
   const highWatermark = cluster.getCheckpoint(broker, partition)
   if (damage?.kind === 'missing') return buildMissingReplica(partition.topic.name, partition.index, highWatermark)
   const last = records.at(-1)
+  const epochs = records.filter(({ epoch }, at) => epoch !== records[at - 1]?.epoch)
   const node = cluster.broker(broker)
   const hasId =
     node === undefined || !hasDamagedFile(node, `${partition.topic.name}-${partition.index}/partition.metadata`)
@@ -192,7 +194,8 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     end,
     highWatermark,
     epoch: last?.epoch ?? null,
-    epochStart: records.find(({ epoch }) => epoch === last?.epoch)?.offset ?? null,
+    epochStart: epochs.at(-1)?.offset ?? null,
+    ...pickEarlierEpochs(epochs.map(({ epoch, offset }) => `${epoch} ${offset}`)),
     written: last?.epoch ?? null,
     // This stands in for the segment file's modification time, which is recent even if the producer has set an old
     // timestamp.

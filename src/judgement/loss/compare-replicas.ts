@@ -15,6 +15,7 @@ import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
 import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { isKnownAs, isKnownFalse, type Known, known, valueOrSafeChoice } from '../../model/known.ts'
+import { findNextEpochStart } from '../../model/leader-epochs.ts'
 import { formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
@@ -133,9 +134,9 @@ export const compareLogEnds = (a: ReplicaCopy, b: ReplicaCopy): number => {
  */
 const findDivergence = (later: ReplicaCopy, earlier: ReplicaCopy): number => {
   const lastEpochOfEarlier = getLastRecordEpoch(earlier)
-  const isNewer =
-    lastEpochOfEarlier !== null && later.epoch !== null && later.epochStart !== null && later.epoch > lastEpochOfEarlier
-  return isNewer ? later.epochStart : Number.POSITIVE_INFINITY
+  return (
+    (lastEpochOfEarlier === null ? null : findNextEpochStart(later, lastEpochOfEarlier)) ?? Number.POSITIVE_INFINITY
+  )
 }
 
 /** Returns the offset up to which both copies may have the same records. */

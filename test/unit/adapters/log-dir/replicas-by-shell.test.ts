@@ -73,6 +73,15 @@ const long = (base: number) =>
   ])
 
 describe('reading a log directory through a shell, as in a pod', () => {
+  it('reads the 32 leader epochs before the latest one', async () => {
+    const entries = Array.from({ length: 40 }, (_, epoch) => `${epoch} ${epoch * 10}`)
+    writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
+    partition('', 'orders-0', { [segment(400)]: '', 'leader-epoch-checkpoint': `0\n40\n${entries.join('\n')}\n` })
+    const expected = [{ epoch: 39, epochStart: 390, earlierEpochs: expect.stringMatching(/^7:70,8:80,.*,38:380$/) }]
+    expect(await readReplicasByShell(here, [root])).toMatchObject(expected)
+    expect(await readLogDirReplicas(root)).toMatchObject(expected)
+  })
+
   it('takes the time of the file for a record whose producer has set a time in the future', async () => {
     const fromTheFuture = batch(0, 1, -1n, 30)
     fromTheFuture.writeBigInt64BE(BigInt(Date.parse('2100-01-01')), 35)

@@ -83,6 +83,7 @@ describe("reading a broker's log directory", () => {
         highWatermark: 14,
         epoch: 4,
         epochStart: 12,
+        earlierEpochs: '0:0',
         written: 3,
         writtenAt: 1_700_000_000_000,
         producerId: 7n,

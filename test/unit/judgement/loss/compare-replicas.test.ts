@@ -109,6 +109,14 @@ describe('the last in-sync broker of an offline partition', () => {
     expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts(disks, { uncleanTopics: new Set(['orders']) }), 1)).toBeNull()
   })
 
+  it.each([
+    ['may not start if it has led with an empty log', '6:0', [1]],
+    ['may start if it has continued the log of the others', '0:0,6:1000', []],
+  ])('%s, and has begun another epoch since', (_, earlierEpochs, expected) => {
+    const later = makeReplicaLog(1020, { written: 8, epoch: 8, epochStart: 1010, earlierEpochs })
+    expect(refused(LAST_IN_SYNC, [later, whole, whole])).toEqual(expected)
+  })
+
   it('may not start if its disk is unreadable (unless it is the only replica), or if its log is damaged and the other disks are unreadable', () => {
     expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({
       lacksData: true,

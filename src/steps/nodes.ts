@@ -198,6 +198,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
     /** See `NodeStart`. */
     readonly skipWait?: boolean
     readonly onStart: (target: T) => void
+    readonly onStartError?: (error: unknown) => void
     readonly acceptLoss: (missing: StartTarget['missing']) => void
   },
 ): Step =>
@@ -228,7 +229,12 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
       spec.onStart(target)
       spec.acceptLoss(target.missing)
       if (operated?.lostClaims.length) await world.change.platform.replaceVolumes?.(name, operated.lostClaims, signal)
-      await world.change.platform.start({ name, uid: null, ...(spec.skipWait && { skipWait: true }) }, signal)
+      await world.change.platform
+        .start({ name, uid: null, ...(spec.skipWait && { skipWait: true }) }, signal)
+        .catch((error: unknown) => {
+          spec.onStartError?.(error)
+          throw error
+        })
     },
     expect: (now, target) => {
       const started = spec.expect(projectReleased(now, target.member, target.operated?.unpause != null), target)

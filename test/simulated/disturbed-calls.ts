@@ -89,7 +89,8 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
     write: interceptRequests(deps.write, markWrite),
     events: (event) => {
       if (event.type === 'step.started') task = { id: event.step, isProbe: event.effect === 'probe' }
-      if (event.type === 'step.settled' && !isHarmlessEffect(event.effect))
+      // A later task starts a node that does not run, as the count of the starts shows.
+      if (event.type === 'step.settled' && !isHarmlessEffect(event.effect) && !event.detail.includes('does not run'))
         givenUp.set(event.key, event.warning && event.detail)
     },
   }

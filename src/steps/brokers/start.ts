@@ -2,6 +2,7 @@
 // its network. Then waits until the broker has rejoined the cluster.
 //
 // A `fatalReason` in a step's progress ends the wait with a failure.
+import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -298,6 +299,7 @@ export const startFailedBroker = ({
    * operator may have repaired its cause since.
    */
   let tried = false
+  let isUnanswered = false
   return buildStartStep<StartBrokerTarget>({
     id: 'start-broker',
     waitsFor: 'rejoin',
@@ -353,15 +355,24 @@ export const startFailedBroker = ({
     acceptLoss: disks.acceptLoss,
     onStart: ({ broker, question }) => {
       tried = true
+      isUnanswered = false
       arrivals?.onStart(broker)
       disks.expire([broker])
       if (question !== null) recordConfirmedRepair(failedBroker, broker, question)
+    },
+    onStartError: (error) => {
+      isUnanswered = isUnansweredChange(error)
     },
     expect: (now, target) => withBrokerRejoined(withoutCrashedElrMember(now, disks.facts(), target.broker), target),
     done: (now) => {
       const failed = failedBroker.value()
       const progress = tried && arrivals !== undefined ? arrivals.check(now, failed) : checkBrokerRejoined(now, failed)
       const state = getNodeState(findNodeByName(now, failed.member))
+      // The request may never have arrived, so the node's last exit may still be the one before this run.
+      if (isUnanswered && state === 'stopped' && progress.state !== 'under-way') {
+        const detail = `NOT BACK: the request to start ${failed.member} got no answer, and it does not run`
+        return { ...progress, detail, ...(progress.fatalReason !== undefined && { fatalReason: detail }) }
+      }
       const isStarting = progress.state === 'under-way' && (state === 'running' || state === 'pending')
       return isInGroup && isStarting
         ? { state: 'done', detail: `${failed.member} is starting`, routine: true }

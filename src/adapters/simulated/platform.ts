@@ -1,6 +1,6 @@
 // The simulated platform, which stands in for Kubernetes, Docker or local processes. It lists, starts and stops nodes,
 // and reads their disks. It refuses a change under the same conditions as the real platforms.
-import { pickEarlierEpochs } from '../../model/leader-epochs.ts'
+
 import { Duplex } from 'node:stream'
 import { pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -9,6 +9,7 @@ import { buildMissingReplica, type ReplicaOnDisk } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { escapeTopicPatterns, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, unknown } from '../../model/known.ts'
+import { pickEarlierEpochs } from '../../model/leader-epochs.ts'
 import {
   type ClusterNode,
   extendOrdinalRange,

@@ -2,7 +2,7 @@
 // its network. Then waits until the broker has rejoined the cluster.
 //
 // A `fatalReason` in a step's progress ends the wait with a failure.
-import { isUnansweredChange } from '../../model/missed-answers.ts'
+
 import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -23,6 +23,7 @@ import { findLongestSession } from '../../judgement/plans/start-order.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import {

@@ -607,7 +607,8 @@ export const createReplicaDisks = (
         },
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
-        isWarning: ({ hasFindings }) => hasFindings,
+        // The journals of older releases lack this field.
+        isWarning: (baseline) => 'hasFindings' in baseline && baseline.hasFindings,
         summary: ({ summary }) => summary,
       })
       decisions.push(decision)

@@ -308,7 +308,7 @@ export interface ReplicaOnDisk {
    * were committed earlier are below this offset.
    */
   readonly epochStart: number | null
-  /** The epochs before that one, in the form of leader-epochs.ts. Omitted: there is none. */
+  /** The leader epochs before `epoch`, if there are any. leader-epochs.ts describes the format. */
   readonly earlierEpochs?: string
   /** The leader epoch of the last record; null: the last segment has none. */
   readonly written: number | null

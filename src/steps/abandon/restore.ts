@@ -45,7 +45,7 @@ export interface AbandonedRestore extends RestoreRun, Pick<AbandonedRun, 'mayLac
   /** The groups of the backup, each with the topics that it reads. */
   readonly readers: readonly { readonly group: string; readonly topics: readonly string[] }[]
   readonly connectTopics: readonly string[]
-  /** Its topics that a later restore has begun and not finished, and that no abandon has kept or deleted. */
+  /** The topics that a later restore has begun and not finished, and that no abandon has kept or deleted. */
   readonly unfinishedElsewhere: ReadonlySet<string>
   /** The earlier restores with unfinished topics that this run has fenced or planned, but has not worked on. */
   readonly predecessors: readonly Predecessor[]

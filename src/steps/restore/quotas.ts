@@ -29,7 +29,7 @@ const OWN_QUOTAS_STEP_ID = 'restore-own-quotas'
 interface PostponedQuotas {
   /** Each has one limit. */
   readonly quotas: readonly ClientQuota[]
-  /** Those that an older kdr has already set, in this run or in an unfinished one before it. */
+  /** The quotas that an older kdr has already set, in this run or in an unfinished one before it. */
   readonly setEarly: readonly ClientQuota[]
 }
 

@@ -58,8 +58,10 @@ describe.skipIf(!canBlockAddresses).each([
       if (id === 1) undos.push(blockAddresses(`${IPAddress}/${IPPrefixLen}`, '1-9091', '9093-32767'))
       await expect(once(connect(port, IPAddress), 'connect')).rejects.toMatchObject({ code: 'ENETUNREACH' })
     }
-    const expectHealthy = async () =>
-      expect(await sandbox.json(['diagnose', ...flags])).toMatchObject({ verdict: 'healthy' })
+    const expectHealthy = async () => {
+      const diagnosis = await sandbox.json(['diagnose', ...flags])
+      expect(diagnosis, JSON.stringify(diagnosis)).toMatchObject({ verdict: 'healthy' })
+    }
     await vi.waitFor(expectHealthy, { timeout: 120_000, interval: 3000 })
   })
 

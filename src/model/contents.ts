@@ -15,6 +15,8 @@ export interface OffsetExtent {
 }
 
 export interface TopicContents {
+  /** Null on a Kafka without topic ids. A topic that a dry run only predicts has none. */
+  readonly id?: string | null
   readonly partitions: readonly Known<OffsetExtent>[]
   readonly replicationFactor: number
   /** The settings of the topic itself. */

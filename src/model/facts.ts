@@ -56,7 +56,8 @@ export const explainUnread = (survey: Survey, ...needed: Fact[]): UnreadFact => 
     return {
       unknown: `kdr could not read ${FACT_NAMES[fact]}: ${observed.why}`,
       hint: adviseOnUnknown(observed),
-      isFinal: !mayStillCome(observed),
+      // A topic that was just created is in ZooKeeper before it is in Metadata.
+      isFinal: !mayStillCome(observed) && observed.code !== 'hidden-topics',
     }
   }
   throw new Error(`no fact is unread among ${needed.join(', ')}`)
@@ -65,6 +66,24 @@ export const explainUnread = (survey: Survey, ...needed: Fact[]): UnreadFact => 
 export const listAllPartitions = ({ partitions }: SurveyWith<'partitions'>): readonly PartitionRow[] => [
   ...partitions.value.rows(),
 ]
+
+/**
+ * Returns the id of a topic, or null if the survey has none. A login that may describe only some topics never gets the
+ * partition table, so the contents stand in for it.
+ */
+export const findTopicId = ({ partitions, contents }: Survey, name: string): string | null => {
+  if (partitions.known) return partitions.value.topic(name)?.id ?? null
+  return contents.known ? (contents.value.topics.get(name)?.id ?? null) : null
+}
+
+/** Lists the topics for which `findTopicId` has an answer. */
+export const listVisibleTopics = ({
+  partitions,
+  contents,
+}: Survey): readonly { readonly name: string; readonly id: string | null }[] => {
+  if (partitions.known) return partitions.value.topics
+  return contents.known ? Array.from(contents.value.topics, ([name, { id = null }]) => ({ name, id })) : []
+}
 
 export const listAllBrokerIds = ({ brokers }: SurveyWith<'brokers'>): readonly number[] =>
   brokers.value.map(({ id }) => id)

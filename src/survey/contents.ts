@@ -91,8 +91,9 @@ export const readClusterContents = async (
   const contents = new Map<string, TopicContents>()
   let firstExtentIndex = 0
 
-  for (const { name, partitions } of topics) {
+  for (const { name, id, partitions } of topics) {
     contents.set(name, {
+      id,
       partitions: extents.slice(firstExtentIndex, firstExtentIndex + partitions.length),
       replicationFactor: partitions[0]?.replicas.length ?? 0,
       overrides: overrides.get(name) ?? unknown('no answer', 'DescribeConfigs'),

@@ -8,7 +8,16 @@
 import { parseJsonObject } from '../collections.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 import { nameBrokers } from '../model/broker-names.ts'
-import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import {
+  isKnownTrue,
+  isUnknownBecause,
+  type Known,
+  known,
+  mapKnown,
+  mayStillCome,
+  unknown,
+  unknownBecause,
+} from '../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../model/node.ts'
 import {
   formatPartition,
@@ -193,10 +202,16 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   const { metadata, quorum, zookeeper } = sources
   if (!metadata.known) return metadata
   const by = `Metadata from ${metadata.value.by}`
-  if (!isKnownTrue(quorum))
-    return unknown('Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum', by)
-  const why = explainHiddenTopics(sources, metadata.value)
-  if (why !== null) return unknown(`topics may be hidden: ${why}`, by)
+  if (!isKnownTrue(quorum)) {
+    const why = 'Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum'
+    return isUnknownBecause(quorum, 'refused') ? unknownBecause('refused', why, by) : unknown(why, by)
+  }
+  const hidden = explainHiddenTopics(sources, metadata.value)
+  if (hidden !== null) {
+    const why = `topics may be hidden: ${hidden}`
+    const isTransient = mayStillCome(metadata.value.complete) || (zookeeper !== null && mayStillCome(zookeeper.topics))
+    return isTransient ? unknown(why, by) : unknownBecause('hidden-topics', why, by)
+  }
   if (zookeeper === null) return known(metadata.value.partitions, by)
   const table = metadata.value.partitions.map((row) => applyZnodeState(row, zookeeper.persisted))
   return known(table, `${by}, znodes for partitions without a leader`)

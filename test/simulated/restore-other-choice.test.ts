@@ -6,6 +6,7 @@ import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { readRunSummary } from '../../src/report/history.ts'
+import { minutes } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeAbandon } from './abandon-and-recover.ts'
 import { listCopies, readNamedCopies } from './abandon-topics-setup.ts'
@@ -64,6 +65,22 @@ const asRelease5 = (deps: RunDeps<unknown>): RunDeps<unknown> => {
 
 const listToDos = ({ verdict }: RunResult) =>
   (verdict.followUps ?? []).map(({ text, command }) => `${text}: ${command}`).join('\n')
+
+it('restores, refuses another choice and abandons with a login that may not describe every topic', async () => {
+  const lost = await openChangeOfMind()
+  await finish(lost.rebuild('newest'))
+  Object.assign(lost.getSimulation().state.hooks, { hiddenTopics: ['__consumer_offsets'] })
+  const { clock } = lost.getSimulation()
+  const beganAt = clock.now()
+
+  const run = await stopAfter('load-data', lost.backupRestore('retained', { existing: 'recreate' }))
+  expect((await finish(lost.backupRestore('to-time'), 'refused')).why).toContain(run)
+  await lost.abandon(run, 'delete')
+  await finish(lost.backupRestore('to-time', { existing: 'recreate' }))
+
+  await expectOrders(lost, 'to-time')
+  expect(clock.now() - beganAt, 'no run waits for the hidden topics').toBeLessThan(minutes(5))
+})
 
 describe('a restore with other choices than an unfinished one', () => {
   it.each([

@@ -14,7 +14,7 @@ import {
   showsLoadMarker,
 } from '../../model/contents.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { type Known, known, unknown, unknownBecause } from '../../model/known.ts'
 import {
   formatPartition,
   isProbeTopic,
@@ -133,7 +133,9 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
     brokers,
     partitions: buildPartitionTable(cluster, by, cluster.hooks.hiddenTopics),
     complete:
-      cluster.hooks.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
+      cluster.hooks.hiddenTopics.length === 0
+        ? known(true, by)
+        : unknownBecause('refused', 'kdr may not describe every topic', by),
     by: answering.address,
   }
 }

@@ -74,7 +74,7 @@ const noProducersGuard = (restore: AbandonedRestore): Guard<Deletion> =>
 const savedGuard = (restore: AbandonedRestore): Guard<Deletion> =>
   defineGuard({
     name: 'SAVED',
-    needs: ['contents', 'partitions'],
+    needs: ['contents'],
     check: (now, { topics }) => {
       const found = findRestoredTopics(restore, now)
       if (!('target' in found))

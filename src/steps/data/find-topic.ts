@@ -76,8 +76,8 @@ export const findLiveTopic = ({ contents, partitions }: Survey, name: string): S
   if (topic === undefined) return { target: null }
 
   const extents = listKnownValues(topic.partitions)
-  const row = partitions.known ? partitions.value.topic(name) : undefined
-  if (extents.length < topic.partitions.length || !topic.overrides.known || row === undefined)
+  const row = partitions.known ? partitions.value.topic(name) : topic
+  if (extents.length < topic.partitions.length || !topic.overrides.known || row?.id === undefined)
     return { unknown: `the id, the offsets or the settings of ${name} could not be read`, hint: kdr('diagnose') }
 
   const { replicationFactor } = topic

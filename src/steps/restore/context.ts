@@ -4,6 +4,7 @@
 // "Stored" means in the backup, and "target" means in the cluster that is restored. The "plan" lists the topics and
 // partitions to restore, and the "load" writes their records. A partition's `base` is the offset that its first
 // restored record gets. To reach it, kdr writes filler records and deletes them again.
+
 import {
   type ArchiveSource,
   adviseOnForeignRecords,
@@ -31,6 +32,7 @@ import {
   type OffsetExtent,
   STRIMZI_OPERATOR_TOPICS,
 } from '../../model/contents.ts'
+import { findTopicId } from '../../model/facts.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -224,10 +226,13 @@ export const surveyAccess = (world: ReadWorld, part: keyof AccessAndGroups): Pro
 
 /**
  * Surveys the topics, and asks again while the brokers' defaults are unread. Without them kdr assumes the defaults of
- * Apache Kafka, under which other records expire.
+ * Apache Kafka, under which other records expire. It also asks again for the partition table, which shows the topics
+ * that earlier restores have left outside this backup.
  */
 export const surveyWithDefaults = (world: ReadWorld): Promise<Survey> =>
-  world.survey(undefined, (now) => (now.contents.known && !isManagedService(now) ? [now.contents.value.defaults] : []))
+  world.survey(undefined, (now) =>
+    now.contents.known && !isManagedService(now) ? [now.contents.value.defaults, now.partitions] : [],
+  )
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 
@@ -335,8 +340,8 @@ export const omitManagedTopics = (now: Survey, plans: readonly TopicRestorePlan[
  * found the topic, and `replaces` is the id that it had then. Returns false once kdr has created the new topic, which
  * has another id.
  */
-export const needsReplacement = ({ partitions }: Survey, { target, was, replaces }: TopicRestorePlan): boolean => {
-  const id = partitions.known ? (partitions.value.topic(target)?.id ?? null) : null
+export const needsReplacement = (now: Survey, { target, was, replaces }: TopicRestorePlan): boolean => {
+  const id = findTopicId(now, target)
   return (was === 'replace' || was === 'written') && (replaces === null || id === null || id === replaces)
 }
 

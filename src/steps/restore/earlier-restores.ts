@@ -13,7 +13,7 @@ import { compact, joinTruncated, unique } from '../../collections.ts'
 import { decide, type Step } from '../../engine/step.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type ClusterContents, hasLoadMarker } from '../../model/contents.ts'
-import { explainUnread } from '../../model/facts.ts'
+import { explainUnread, findTopicId, listVisibleTopics } from '../../model/facts.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -36,12 +36,12 @@ export const getChainChoices = (options: RestoreOptions, { archives }: RestoreCh
   return toRecordChoices(options, { digests: ends.map(({ sha256 }) => sha256) })
 }
 
-export const toFoundTopic = ({ partitions }: Survey, contents: ClusterContents, name: string): FoundTopic => {
+export const toFoundTopic = (now: Survey, contents: ClusterContents, name: string): FoundTopic => {
   const topic = contents.topics.get(name)
   const extents = listKnownValues(topic?.partitions ?? [])
   return {
     name,
-    id: partitions.known ? (partitions.value.topic(name)?.id ?? null) : null,
+    id: findTopicId(now, name),
     // The survey of a restore has no settings of the topics outside its backup. Any of them may have the marker.
     hasLoadMarker: topic?.overrides.known !== true || hasLoadMarker(topic.overrides.value),
     extents: extents.length === topic?.partitions.length ? extents : null,
@@ -78,7 +78,7 @@ export const checkEarlierLoads = (world: ReadWorld, now: Survey, restore: Restor
   const { options, chain, isRebuild, contents, chosen, deferred, partitions } = restore
   const sources = new Map(chosen.map(({ name, source }) => [name, source]))
   const deferredNames = new Set(deferred.map(({ name }) => name))
-  const listed = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : []
+  const listed = listVisibleTopics(now).map(({ name }) => name)
   // The replacement of topics is planned as if they were deleted already, and concerns no other topic.
   const isReplacement = options.isTopicRecovery || (isRebuild && options.topics.length > 0)
   const names = isReplacement ? [] : unique([...contents.topics.keys(), ...listed.filter((name) => !sources.has(name))])
@@ -95,13 +95,6 @@ export const checkEarlierLoads = (world: ReadWorld, now: Survey, restore: Restor
       losesOffsets: facts.some(losesOffsets),
     }
   })
-  if (
-    !now.partitions.known &&
-    !isProjected(now) &&
-    topics.some((each) => each.role === 'selected' && each.hasLoadMarker)
-  )
-    return explainUnread(now, 'partitions')
-
   const next = { options, isRebuild, choices: getChainChoices(options, chain), run: world.history?.own ?? null }
   return judgeEarlierLoads(next, topics.length === 0 ? [] : listPastRestores(world, now), topics)
 }
@@ -140,9 +133,9 @@ export interface TopicIds {
   readonly ids: readonly { readonly topic: string; readonly id: string }[]
 }
 
-export const listTopicIds = ({ partitions }: Survey, topics: readonly string[]): TopicIds['ids'] =>
+export const listTopicIds = (now: Survey, topics: readonly string[]): TopicIds['ids'] =>
   topics.flatMap((topic) => {
-    const id = partitions.known ? partitions.value.topic(topic)?.id : null
+    const id = findTopicId(now, topic)
     return id ? [{ topic, id }] : []
   })
 
@@ -154,8 +147,12 @@ export const noteTopicIds = (restore: RestoreContext): Step =>
     budget: { expected: seconds(1) },
     resolve: async (world) => {
       const withoutRecords = selectTopicsWithoutRecords(await readChosenMetadata(restore, world), restore.options)
-      const now = await world.survey(['partitions'])
-      if (!now.partitions.known && !isProjected(now)) return explainUnread(now, 'partitions')
+      // The contents cost more, because they include all offsets.
+      let now = await world.survey(['partitions'])
+      if (!now.partitions.known && !isProjected(now)) {
+        now = await world.survey(['partitions', 'contents'])
+        if (!now.contents.known) return explainUnread(now, 'contents')
+      }
       return {
         target: { ids: listTopicIds(now, [...listPlannedTopics(restore), ...withoutRecords.map(({ name }) => name)]) },
       }

@@ -10,7 +10,7 @@ import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
-import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { explainUnread, findTopicId, hasFacts, listVisibleTopics } from '../../model/facts.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -52,8 +52,8 @@ const resolveFinishedRestore = async (
   if (!restoresData(restore) || options.topicPrefix !== null || manifest === undefined || isSavedCopy(manifest))
     return { nothing: 'this restore does not bring back the cluster' }
 
-  const now = await world.survey(['partitions', 'contents'])
-  if (!hasFacts(now, 'partitions', 'clusterId')) return explainUnread(now, 'partitions', 'clusterId')
+  const now = await world.survey(['partitions', 'contents'], ({ partitions }) => [partitions])
+  if (!hasFacts(now, 'contents', 'clusterId')) return explainUnread(now, 'contents', 'clusterId')
   // The operator may have skipped the load and its verification.
   const isShort = plan.partitions.some((each) => {
     const extent = findTargetExtent(now, each)
@@ -67,7 +67,7 @@ const resolveFinishedRestore = async (
   const restored = new Set(selectTopicsToRestore(metadata.topics, options).topics.map(({ name }) => name))
   const topics = [...restored].filter(isUserTopic).map((name) => ({
     name,
-    id: now.partitions.value.topic(name)?.id ?? null,
+    id: findTopicId(now, name),
     end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
   }))
   const ids = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id }
@@ -78,7 +78,7 @@ const resolveFinishedRestore = async (
   if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0) return { target: { ...ids, topics, pending } }
 
   // A restore of some topics counts only if an earlier restore has left them for later.
-  const present = { clusterId: ids.clusterId, topics: now.partitions.value.topics }
+  const present = { clusterId: ids.clusterId, topics: listVisibleTopics(now) }
   const [earlier] = await useStoreBriefly(world, openStore, (store, signal) =>
     readRestoreNotes(store, present, signal),
   ).catch(() => [])

@@ -37,7 +37,7 @@ import { advise, asNext, joinAdvice, kdr, type Message } from '../../model/advic
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
-import { hasFacts, listAllPartitions } from '../../model/facts.ts'
+import { hasFacts, listAllPartitions, listVisibleTopics } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -497,11 +497,7 @@ export const resolveRestorePlan = async (
     partitions,
     contents,
     lossy: chain.lossy,
-    ids: new Map(
-      now.partitions.known
-        ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))
-        : [],
-    ),
+    ids: new Map(listVisibleTopics(now).flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))),
     ...(getRebuiltContents === null || hasAnsweringDisks(now)
       ? { disks: listBrokerDisks(now) }
       : { disks: predictEmptyDisks(now), areDisksPredicted: true }),

@@ -9,7 +9,6 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { isManagedService } from '../../model/capabilities.ts'
 import type { TopicContents } from '../../model/contents.ts'
-import { explainUnread } from '../../model/facts.ts'
 import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
@@ -114,7 +113,6 @@ export const deleteReplacedTopics = (
       const now = await world.survey(['partitions', 'contents'])
 
       // After a resume, the name may already belong to the restored topic, which must not be deleted.
-      if (world.hasSettled('create-topics') && !now.partitions.known) return explainUnread(now, 'partitions')
       const toDelete = getTopicPlans(restore, { topics: replaced }).filter(
         (plan) => !world.hasSettled('create-topics') || needsReplacement(now, plan),
       )

@@ -9,11 +9,12 @@ import { groupBy, joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type Receipt, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
+import { explainUnread } from '../../model/facts.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import { countUnsaved, readExtentsBeforeDeletion, saveCopy } from '../data/replace-topic.ts'
-import { protectStep, type RestoreContext, TOPICS_UNREADABLE } from './context.ts'
+import { protectStep, type RestoreContext } from './context.ts'
 
 interface SavedRecords {
   readonly name: string
@@ -40,10 +41,10 @@ const saveUnknownRecords = (
       const { unknownOrigin } = restore.plan.value().earlier
       if (unknownOrigin.length === 0) return { nothing: 'there are none' }
       const now = await world.survey(['partitions', 'contents'])
-      if (!now.partitions.known) return { unknown: `${TOPICS_UNREADABLE}: ${now.partitions.why}` }
+      if (!now.contents.known) return explainUnread(now, 'contents')
       // A resume saves again what is not deleted yet, because clients may have written since.
-      const table = now.partitions.value
-      const topics = unknownOrigin.flatMap(({ topic, id }) => (table.topic(topic)?.id === id ? [topic] : []))
+      const live = now.contents.value.topics
+      const topics = unknownOrigin.flatMap(({ topic, id }) => (live.get(topic)?.id === id ? [topic] : []))
       return topics.length === 0 || world.hasSettled('delete-topics')
         ? { nothing: 'these topics are already deleted' }
         : { target: { topics } }

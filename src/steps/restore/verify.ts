@@ -36,6 +36,7 @@ import { advise, kdr, kdrNext, spellCommands } from '../../model/advice.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
+import { findTopicId } from '../../model/facts.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
@@ -259,7 +260,7 @@ const listRestoredPartitions = async (
       offsets: how,
       base: (base + BigInt(gone)).toString(),
       records: records - gone,
-      topicId: now.partitions.known ? (now.partitions.value.topic(target)?.id ?? null) : null,
+      topicId: findTopicId(now, target),
       sourceTopicId: partitionBackup.topicId,
       through: partitionBackup.end.toString(),
       lacking: countLackingRecords(partitionBackup, records),

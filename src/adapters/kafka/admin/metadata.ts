@@ -6,7 +6,7 @@ import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
 import { toMissingSetting } from '../../../model/capabilities.ts'
 import { LOAD_MARKER_KEYS, showsLoadMarker } from '../../../model/contents.ts'
-import { type Known, known, unknown } from '../../../model/known.ts'
+import { type Known, known, unknown, unknownBecause } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
 import type { TopicListing } from '../../../ports/kafka-backup.ts'
@@ -165,10 +165,12 @@ const proveNoTopicHidden = (
       const onDisks = await compareWithLogDirs(cluster, metadata, signal)
       if (onDisks.known) return onDisks
       const { lacking } = await readCapabilities(cluster, signal)
+      // DescribeAcls and DescribeLogDirs need the same permission.
+      const refusal = getKafkaErrorName(error) === 'CLUSTER_AUTHORIZATION_FAILED' && { code: 'refused' as const }
       // Go on to the sample names only if the cluster shows its disks to no client. If kdr merely lacks the permission
       // for the disks or the ACLs, nothing is proved.
-      if (lacking.logDirs === undefined) return onDisks
-      if (error !== 0 && lacking.acls === undefined) return unknown(formatKafkaError(error), source)
+      if (lacking.logDirs === undefined) return { ...onDisks, ...refusal }
+      if (error !== 0 && lacking.acls === undefined) return { ...unknown(formatKafkaError(error), source), ...refusal }
     }
 
     const forbidden = await findForbiddenName(
@@ -178,7 +180,8 @@ const proveNoTopicHidden = (
       signal,
     )
     if (forbidden === null) return known(true, source)
-    return unknown(`this principal may not describe topics such as ${forbidden}, so Metadata may hide topics`, source)
+    const why = `this principal may not describe topics such as ${forbidden}, so Metadata may hide topics`
+    return unknownBecause('refused', why, source)
   })
 
 // The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the

@@ -40,7 +40,7 @@ export const applyRefusal = (progress: StepProgress, now: Survey, since: Instant
 
   const timeout = formatDuration(REFUSAL_TIMEOUT_MS)
   if (since === null || now.takenAt - since < REFUSAL_TIMEOUT_MS)
-    return { ...waiting, detail: `the brokers refuse kdr, and it waits at most ${timeout} for that to change: ${why}` }
+    return { ...waiting, detail: `the brokers refuse kdr: ${why}; it waits at most ${timeout} for that to change` }
 
   const fatalReason = `the brokers have refused kdr for ${timeout}: ${why}`
   return { ...waiting, detail: fatalReason, fatalReason, repair: adviseOnRefusal() }

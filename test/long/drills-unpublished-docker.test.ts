@@ -31,7 +31,8 @@ describe.skipIf(!canBlockAddresses).each([
   ['3.5', 'zookeeper', 2181],
 ] as const)('drills on Kafka %s in Docker, with no route to a %s', (kafka, role, port) => {
   const { name, sandbox, up } = shareDockerLab(kafka, [], `unpublished-${role}`)
-  const flags = ['--cluster', name]
+  // The engine starts a process for each file that kdr reads, which takes long beside other labs.
+  const flags = ['--cluster', name, '--timeout', '30s']
   const undos: (() => void)[] = []
   afterAll(() => {
     for (const undo of undos) undo()

@@ -31,10 +31,10 @@ beforeAll(async () => {
   const { sandbox, kafka, namespace } = deployment
   bucket = await openLabBucket(deployment)
   const made = await openTestProducer(kafka)
-  for (const topic of TOPICS) {
-    await made.createTopic(topic)
-    fillTopic(topic, Math.round((GIGABYTES * 1e6) / TOPICS.length))
-  }
+  // Filling blocks the event loop. A request of the ledger would time out, and break the connection for all requests.
+  await deployment.ledger.stop()
+  for (const topic of TOPICS) await made.createTopic(topic)
+  for (const topic of TOPICS) fillTopic(topic, Math.round((GIGABYTES * 1e6) / TOPICS.length))
   const admin = openAdminClient(namespace)
   await applyYaml(
     admin,

@@ -1,5 +1,5 @@
-// A fenced rebuild of one node is stopped in its load, and abandoned with `--topics keep`. From then on, the operator
-// runs the commands that kdr prints.
+// A fenced rebuild of one node is stopped in its load, and abandoned with `--topics delete`. A second one is abandoned
+// with `--topics keep`. The operator runs the commands that kdr prints.
 import type { ChildProcess } from 'node:child_process'
 import { expect, it, onTestFinished } from 'vitest'
 import { expectExit, parseEvents } from '../real/kdr-run.ts'
@@ -58,7 +58,7 @@ const stopRebuildInLoad = async ({ cluster, runInBroker }: AbandonSubject): Prom
 const findUndo = (ending: Ending, kind: string): string =>
   ending.left.find((each) => each.kind === kind)?.command ?? expect.fail(`no ${kind} in ${JSON.stringify(ending)}`)
 
-export const testAbandonWithKeep = (subject: AbandonSubject): void => {
+export const testAbandonedRebuilds = (subject: AbandonSubject): void => {
   const { cluster, runInBroker, describeApplications } = subject
   /** Runs a printed command in a shell, and returns its JSON. */
   const paste = async (command: string, ...flags: readonly string[]) => {
@@ -67,12 +67,21 @@ export const testAbandonWithKeep = (subject: AbandonSubject): void => {
     return JSON.parse(expectExit(await cluster.kdr([], { through }), 0, line).out) as { readonly verdict: Ending }
   }
 
-  it('keeps the topics of a stopped rebuild, and starts the applications', { timeout: 1_200_000 }, async () => {
+  it('starts the applications after two abandoned rebuilds', { timeout: 1_200_000 }, async () => {
     await runInBroker(`printf '%s\\n' {1..${RECORD_COUNT}} | kafka-console-producer ${SERVER} --topic orders`)
     await cluster.run(0, 'backup', 'create')
     const before = await describeApplications()
     expect(before.running).toBeGreaterThan(0)
     await subject.lose()
+
+    const first = await stopRebuildInLoad(subject)
+    const deleted = await paste(findUndo(first, 'fence'), '--topics delete', '--allow change,delete --confirm prod')
+    expect(deleted.verdict.left.map(({ kind }) => kind).sort(), JSON.stringify(deleted)).toEqual([
+      'fence',
+      'stopped-applications',
+    ])
+    expect(await runInBroker(`kafka-topics ${SERVER} --list`)).not.toContain('orders')
+    expect(await describeApplications()).toMatchObject({ running: 0 })
 
     const stopped = await stopRebuildInLoad(subject)
     const { verdict: kept } = await paste(findUndo(stopped, 'fence'), '--topics keep', '--allow change')

@@ -1,7 +1,7 @@
 // An abandoned rebuild of a Compose project. `billing` has kept its containers, and `shop` has lost its own.
 import { afterAll, beforeAll } from 'vitest'
 import { makeShellEntrypoint, type ShellProject, startShellProject } from '../docker/shell-project.ts'
-import { makeAuthorizingNodeEnv, testAbandonWithKeep } from '../lab/abandon.suite.ts'
+import { makeAuthorizingNodeEnv, testAbandonedRebuilds } from '../lab/abandon.suite.ts'
 import { openConfiguredCluster } from '../lab/from-nothing.ts'
 import { waitUntil } from '../real/waiting.ts'
 
@@ -40,7 +40,7 @@ afterAll(async () => {
   await cluster.clear()
 })
 
-testAbandonWithKeep({
+testAbandonedRebuilds({
   cluster,
   runInBroker: (script) => shells.docker('exec', BROKER, 'bash', '-c', script),
   lose: async () => {

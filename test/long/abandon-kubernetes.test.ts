@@ -6,7 +6,7 @@ import { afterAll, beforeAll } from 'vitest'
 import { sumBy } from '../../src/collections.ts'
 import { KUBECONFIG, kubectl } from '../kubernetes/harness.ts'
 import { makeService } from '../kubernetes/test-namespace.ts'
-import { makeAuthorizingNodeEnv, testAbandonWithKeep } from '../lab/abandon.suite.ts'
+import { makeAuthorizingNodeEnv, testAbandonedRebuilds } from '../lab/abandon.suite.ts'
 import { openConfiguredCluster } from '../lab/from-nothing.ts'
 import { waitUntil } from '../real/waiting.ts'
 
@@ -71,7 +71,7 @@ afterAll(async () => {
   await cluster.clear()
 })
 
-testAbandonWithKeep({
+testAbandonedRebuilds({
   cluster,
   runInBroker: async (script) => inNamespace('exec', 'kafka-0', '--', 'bash', '-c', script),
   lose: () => {

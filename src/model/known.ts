@@ -63,6 +63,12 @@ const PASSING_CODES: readonly (UnknownCode | undefined)[] = [undefined, 'timeout
 export const mayStillCome = (observed: Known<unknown>): boolean =>
   !observed.known && PASSING_CODES.includes(observed.code)
 
+/** Builds an unknown value that follows from `cause`. If that is refused or not offered, no run waits for this either. */
+export const unknownDueTo = (cause: Known<unknown>, why: string, by: ValueSource): Known<never> =>
+  !cause.known && (cause.code === 'refused' || cause.code === 'not-offered')
+    ? unknownBecause(cause.code, why, by)
+    : unknown(why, by)
+
 /** Kafka's answers to a request that it does not take from this client. */
 const REFUSAL_CODES: readonly ErrorCode[] = [
   'kafka-invalid-request',

@@ -3,7 +3,16 @@
 // that it advertises, never by the node's name.
 import { compact, omitUndefined, unique } from '../collections.ts'
 import { hasFacts, listIdlessStoppedNodes } from '../model/facts.ts'
-import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
+import {
+  isKnownAs,
+  isKnownTrue,
+  type Known,
+  known,
+  listKnownValues,
+  mapKnown,
+  unknown,
+  unknownDueTo,
+} from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
 import { findBrokerById, type LogDir, type Survey, type SurveyedBroker } from '../model/survey.ts'
@@ -191,7 +200,7 @@ const isInSharedIsr = (id: number, table: PartitionTable): boolean => {
  */
 const checkRegistered = (id: number, sources: BrokerSources, refusedPing: BrokerPing | undefined): Known<boolean> => {
   const { quorum, registrations, metadata, unfenced } = sources
-  if (!isKnownTrue(quorum)) return unknown(quorum.known ? 'the quorum is lost' : quorum.why, quorum.by)
+  if (!isKnownTrue(quorum)) return unknownDueTo(quorum, quorum.known ? 'the quorum is lost' : quorum.why, quorum.by)
   if (registrations !== null)
     return mapKnown(registrations, (all) => all.some((registration) => registration.id === id))
   if (!metadata.known) return unfenced === null ? metadata : mapKnown(unfenced, (ids) => ids.includes(id))

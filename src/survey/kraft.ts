@@ -280,7 +280,11 @@ export const readKraft = async (
   // If the controllers have answered directly, later requests go to them too.
   const answeringControllers = state.by === CONTROLLERS_SOURCE ? addresses : null
   if (state.known && state.value === null)
-    return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
+    return unknownBecause(
+      'not-offered',
+      'the cluster does not use KRaft, and no ZooKeeper server is configured',
+      state.by,
+    )
 
   const quorum = await waitForVoterFetches(context, nodes, state as Known<QuorumState>, () =>
     describeQuorum(answeringControllers),

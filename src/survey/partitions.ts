@@ -10,13 +10,13 @@ import { errorMessage, hasCode } from '../errors.ts'
 import { nameBrokers } from '../model/broker-names.ts'
 import {
   isKnownTrue,
-  isUnknownBecause,
   type Known,
   known,
   mapKnown,
   mayStillCome,
   unknown,
   unknownBecause,
+  unknownDueTo,
 } from '../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../model/node.ts'
 import {
@@ -204,7 +204,7 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   const by = `Metadata from ${metadata.value.by}`
   if (!isKnownTrue(quorum)) {
     const why = 'Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum'
-    return isUnknownBecause(quorum, 'refused') ? unknownBecause('refused', why, by) : unknown(why, by)
+    return unknownDueTo(quorum, why, by)
   }
   const hidden = explainHiddenTopics(sources, metadata.value)
   if (hidden !== null) {

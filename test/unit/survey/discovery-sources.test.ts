@@ -1,6 +1,6 @@
 // How single readings become brokers, quorums and a partition table: agreement, disagreement, silence.
 import { describe, expect, it } from 'vitest'
-import { type Known, known, unknown } from '../../../src/model/known.ts'
+import { type Known, known, mayStillCome, unknown, unknownBecause } from '../../../src/model/known.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import type { BrokerPing, MetadataView, QuorumState } from '../../../src/ports/kafka.ts'
 import { type BrokerSources, buildSurveyedBrokers, listAdvertisedEndpoints } from '../../../src/survey/brokers.ts'
@@ -285,6 +285,22 @@ describe('the state of the partitions', () => {
   ] as const)('%s', (_, from, told) => {
     expect(buildPartitionTable(from).known).toBe(told)
   })
+
+  it.each([
+    ['refused', false],
+    ['not-offered', false],
+    ['timeout', true],
+  ] as const)(
+    'if the quorum or the proof that no topic is hidden is unread (%s), is worth a wait: %s',
+    (code, waits) => {
+      const unread = unknownBecause(code, 'unread', 'test')
+      const tables = [
+        buildPartitionTable({ metadata: metadata(), quorum: unread, zookeeper: null }),
+        buildPartitionTable({ metadata: metadata({ complete: unread }), quorum: asKnown(true), zookeeper: null }),
+      ]
+      expect(tables.map((table) => !table.known && { waits: mayStillCome(table) })).toEqual([{ waits }, { waits }])
+    },
+  )
 
   it('takes the last known ISR of leaderless partitions from ZooKeeper, and leaves it unknown if it was not read', () => {
     const leaderless = metadata({ partitions: tableOf().map((one) => ({ ...one, leader: -1, isr: [] })) })

@@ -350,3 +350,12 @@ it.each([
     expect(started).toEqual(expected)
   },
 )
+
+it('says once why an abandon leaves the applications stopped', async () => {
+  const { lost, run } = await openStopped()
+  const abandoned = await lost.abandon(run, 'delete')
+  const { lines } = readRunSummary(lost.getSimulation().store, abandoned.run)
+  expect(lines.filter((line) => 'warning' in line && line.warning === true)).toMatchObject([
+    { detail: 'kdr does not start the applications: the restore is unfinished. The next rebuild starts them' },
+  ])
+})

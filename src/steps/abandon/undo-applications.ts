@@ -37,7 +37,8 @@ const explainWaiting = (
 
 /** `restored` is the restore whose topics the cluster must still have. */
 const findObstacle = (restored: RestoreRun | null, now: Survey): Obstacle => {
-  if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
+  if (!hasFacts(now, 'partitions'))
+    return { ...explainUnread(now, 'partitions'), isFinal: !mayStillCome(now.partitions) }
   if (findUnfinishedRestore(now) !== null) return { blocked: 'the cluster shows an unfinished restore' }
   const fenced = now.restoreSigns?.fenced
   if (fenced?.known === false && mayStillCome(fenced)) return { unknown: `kdr could not read the ACLs: ${fenced.why}` }

@@ -79,7 +79,8 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
     if ('unknown' in resolution && !resolution.isFinal && !isInOutage(now)) return { unknown: resolution.unknown }
     const why = 'blocked' in resolution ? resolution.blocked : resolution.unknown
     reasons.set(rule, why)
-    return { nothing: describeKept([rule], why), warning: true }
+    // `explainKeptChanges` shows each reason once.
+    return { nothing: describeKept([rule], why) }
   }
   return [{ ...step, resolve, optional: true }]
 }
@@ -129,5 +130,6 @@ export const explainKeptChanges = ({ run, reasons }: UndoContext): Step =>
       return kept.length === 0 ? { nothing: 'kdr holds no undo back' } : { target: { kept } }
     },
     preview: ({ kept }) => ({ sentence: kept.join('. '), commands: [kdr('runs', 'abandon', run.id)] }),
+    isWarning: () => true,
     summary: ({ kept }) => kept.join('. '),
   })

@@ -122,15 +122,19 @@ it('stays paused after a trial, a restore of some topics and a saved copy, and c
   expect(await protect.round()).toBeNull()
 })
 
-it('stays paused until the topics that --exclude-topic has left for later are restored', async () => {
-  const { protect, lose, rebuild, restore } = await stage()
-  await lose()
-  const { toDo, backups } = await rebuild({ ...MAPPED, excludeTopics: ['orders'] })
-  expect([toDo, backups]).toMatchObject([expect.stringContaining('may stay paused'), [{ state: 'paused' }]])
-  expect(await protect.round()).toMatch(/records are missing in 1 topic, such as orders/)
-  await restore({ ...MAPPED, what: 'data', topics: ['orders'] })
-  expect(await protect.round()).toBeNull()
-})
+it.each([{ hiddenTopics: [] }, { hiddenTopics: ['__consumer_offsets'] }])(
+  'stays paused until the topics that --exclude-topic has left for later are restored: %j',
+  async (hooks) => {
+    const { simulation, protect, lose, rebuild, restore } = await stage()
+    await lose()
+    const { toDo, backups } = await rebuild({ ...MAPPED, excludeTopics: ['orders'] })
+    expect([toDo, backups]).toMatchObject([expect.stringContaining('may stay paused'), [{ state: 'paused' }]])
+    expect(await protect.round()).toMatch(/records are missing in 1 topic, such as orders/)
+    Object.assign(simulation.state.hooks, hooks)
+    await restore({ ...MAPPED, what: 'data', topics: ['orders'] })
+    expect(await protect.round()).toBeNull()
+  },
+)
 
 it('does not let the note of an earlier restore end the pause after another loss', async () => {
   const { simulation, protect, lose, rebuild } = await stage()

@@ -10,7 +10,7 @@ import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
-import { explainUnread, findTopicId, hasFacts, listVisibleTopics } from '../../model/facts.ts'
+import { explainUnread, findTopicId, hasFacts } from '../../model/facts.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -52,7 +52,7 @@ const resolveFinishedRestore = async (
   if (!restoresData(restore) || options.topicPrefix !== null || manifest === undefined || isSavedCopy(manifest))
     return { nothing: 'this restore does not bring back the cluster' }
 
-  const now = await world.survey(['partitions', 'contents'], ({ partitions }) => [partitions])
+  const now = await world.survey(['partitions', 'contents'])
   if (!hasFacts(now, 'contents', 'clusterId')) return explainUnread(now, 'contents', 'clusterId')
   // The operator may have skipped the load and its verification.
   const isShort = plan.partitions.some((each) => {
@@ -78,7 +78,10 @@ const resolveFinishedRestore = async (
   if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0) return { target: { ...ids, topics, pending } }
 
   // A restore of some topics counts only if an earlier restore has left them for later.
-  const present = { clusterId: ids.clusterId, topics: listVisibleTopics(now) }
+  // The survey's contents have only this run's topics, and the earlier note has only the others.
+  const present = now.partitions.known
+    ? { clusterId: ids.clusterId, topics: now.partitions.value.topics }
+    : await world.backup.topics(null, world.clock.deadline(minutes(1)))
   const [earlier] = await useStoreBriefly(world, openStore, (store, signal) =>
     readRestoreNotes(store, present, signal),
   ).catch(() => [])

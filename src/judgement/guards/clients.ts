@@ -110,15 +110,18 @@ export const describeUnwatchedTopics = ({ clients }: SurveyWith<'clients'>, { to
   return `kdr cannot see whether a producer writes to ${joinTruncated(names)}: the offsets could not be read`
 }
 
-const refuseUnseenClients = (because: string): GuardRefusal =>
-  buildRefusal('CLIENTS', because, [], undefined, { force: FORCE_AS_CHANGE, lacksData: true })
+const refuseUnseenClients = (because: string, hint?: string): GuardRefusal =>
+  buildRefusal('CLIENTS', because, [], hint, { force: FORCE_AS_CHANGE, lacksData: true })
 
 /** Refuses if a running group shows no subscription, and its committed offsets are unread too. */
 const checkUnseenReaders = (groups: readonly RunningGroup[], rights: Survey['rights']): GuardRefusal | null => {
   const committed = getCommittedGroups(rights)
   const unseen = groups.filter(({ topics }) => topics === null).map(({ group }) => group)
   if (committed.known || unseen.length === 0) return null
-  return refuseUnseenClients(`kdr cannot see which topics group ${joinTruncated(unseen)} reads: ${committed.why}`)
+  return refuseUnseenClients(
+    `kdr cannot see which topics group ${joinTruncated(unseen)} reads: ${committed.why}`,
+    "check that kdr's login may describe these groups, or stop their consumers",
+  )
 }
 
 /**

@@ -16,9 +16,10 @@ export const createReadReporter = (world: PrecheckWorld): VerifyProgressListener
   const startedAt = world.clock.monotonic()
   return (done, total) => {
     const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - startedAt)
+    const megabytes = Math.ceil(total / 1e6)
     world.reportProgress({
       detail: `reading the backup, ${formatBytes(rate)}/s`,
-      measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
+      measure: { done: done < total ? Math.floor(done / 1e6) : megabytes, total: megabytes, unit: 'MB' },
     })
   }
 }

@@ -51,13 +51,14 @@ const SLOW_FILES = take(
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.
   'simulated/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
+  'simulated/(abandon*|protect-after-restore|restore-quotas|left-changes|assumed-grants|expired-lock)',
 )
 
 // Hundreds of runs in virtual time, so a busy machine does not change their results.
 const SIMULATION_FILES = take(
   'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
   'simulated/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
-  'simulated/(full-disks|old-disks|healed-nodes|blackout|missed-answers)',
+  'simulated/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
   'simulated/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 

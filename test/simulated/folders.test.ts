@@ -45,7 +45,7 @@ const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, ...given })
   const result = await executeRun(deps)
   const gates = events.flatMap((event) => (event.type === 'gate.asked' ? [`${event.step} ${event.gate.effect}`] : []))
-  return { result, gates }
+  return { result, gates, events }
 }
 
 const copies = ({ world }: Simulation): readonly number[] =>
@@ -92,7 +92,10 @@ describe.each(['zookeeper', 'kraft'] as const)(
 
     it("keeps the records of the other replicas, but reports the loss as unknown, if that broker's partition folder is missing and min ISR is 1", async () => {
       const simulation = await damaged('missing', 1)
-      const { result } = await run(simulation)
+      const { result, events } = await run(simulation)
+      expect(events.find((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toMatchObject({
+        brief: expect.stringMatching(/^\d+ checks passed, loss in doubt/),
+      })
       expect(result).toMatchObject({
         outcome: 'unverified',
         rpoRecords: null,

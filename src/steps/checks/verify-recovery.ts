@@ -140,7 +140,11 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       if (progress.state !== 'done') return progress
       const lossFinding = loss.judge(now)
       // With a doubt, more records may be lost than kdr has counted, so no number is given here.
-      if (lossFinding.doubts.length > 0) return progress
+      if (lossFinding.doubts.length > 0) {
+        // A backup never counts the records that came after it. The rebuild states that loss as a period.
+        if (lossFinding.witness === 'backup') return progress
+        return { ...progress, brief: advise`${progress.measure?.total} checks passed, loss in doubt${remarks}` }
+      }
 
       const lost = formatLostRecords(decideLoss({ findings: [lossFinding], isComplete: true })) ?? '0 records'
       const brief = advise`${progress.measure?.total} checks passed, ${lost} lost${remarks}`

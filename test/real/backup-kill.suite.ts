@@ -1,12 +1,14 @@
 // Kills kdr with SIGKILL at random moments of a backup and of a restore. A killed run never counts as complete,
 // and the same command run again finishes the work, with no record duplicated or missing.
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { ALLOWED_DIFFERENCES, type BackupHarness, openBackupHarness } from './backup-harness.ts'
 import type { CorpusSnapshot } from './corpus/corpus.ts'
 import { diffSnapshots } from './corpus/differences.ts'
-import type { KdrResult } from './harness.ts'
+import { getSandboxLabs, type KdrResult } from './harness.ts'
 import { expectExit, grantRecovery, RESTORE_GRANTS } from './kdr-run.ts'
 import { waitUntil } from './waiting.ts'
 
@@ -31,6 +33,13 @@ const createSeededRandom = (seed: number) => {
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 4_294_967_296
   }
 }
+
+/** The partitions in a log directory that have had a leader. A leader notes its epoch even in an empty log. */
+const listLedPartitions = (logDir: string): readonly string[] =>
+  readdirSync(logDir).filter((folder) => {
+    const checkpoint = path.join(logDir, folder, 'leader-epoch-checkpoint')
+    return existsSync(checkpoint) && /^\d+ \d+$/m.test(readFileSync(checkpoint, 'utf8'))
+  })
 
 export const describeBackupKills = (kafka: LabVersion, { creates, restores, broker }: KillCounts) =>
   describe(`backups and restores in which kdr is killed, Kafka ${kafka}, KDR_SEED=${SEED}`, () => {
@@ -149,9 +158,14 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
       await systemClock.sleep((0.3 + random() * 0.4) * seconds.restore * 1000)
       await backups.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', name])
       const result = await running
+      const led = listLedPartitions(path.join(getSandboxLabs(backups.sandbox), name, 'kafka2', 'data'))
       const grants = grantRecovery(name)
       const recovered = await backups.sandbox.kdr(['recover', 'single-broker', '--cluster', name, ...grants])
-      expectExit(recovered, 0)
+      // The broker may die before it has created the only replica of a new partition. Its disk then looks as if it had
+      // lost that folder, so kdr must not say that nothing is lost. No other partition may be in doubt.
+      const doubted = [...recovered.out.matchAll(/last\s+records\s+of\s+(\S+)/g)].map(([, partition]) => partition!)
+      expect(doubted.filter((partition) => led.includes(partition))).toEqual([])
+      expectExit(recovered, doubted.length === 0 ? 0 : 9)
       // Also after a successful restore: a broker that dies this early forgets DeleteRecords for partitions that have
       // no other replica.
       await waitUntil('it ends well', async () => (await runAgain('beside.', result.code !== 0)).code === 0, 300_000)

@@ -216,11 +216,12 @@ export const openKafkaDeployment = async (
     },
     healthy: async () => {
       await waitForFullIsr({ clients })
-      await waitUntil(
-        'kdr finds it healthy',
-        async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy',
-        60_000,
-      )
+      const requireHealthy = async () => {
+        const found = (await diagnosis()) as { verdict: string }
+        if (found.verdict !== 'healthy') throw new Error(JSON.stringify(found))
+        return true
+      }
+      await waitUntil('kdr finds it healthy', requireHealthy, 60_000)
     },
     close: async () => {
       await ledger.stop()

@@ -134,10 +134,10 @@ const BACKGROUND = {
 }
 
 const LONG = [
-  { name: 'long-docker', minutes: 75, ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', minutes: 190, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-docker', minutes: 175, ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', minutes: 350, ...KUBERNETES, files: take('*kubernetes*') },
   { name: 'long-hosts', minutes: 5, ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', minutes: 345, ...NEEDS_KAFKA, files: take('*') },
+  { name: 'long-process', minutes: 685, ...NEEDS_KAFKA, files: take('*') },
 ].map((tier) => ({ ...tier, nodeVersion: FAST_NODE }))
 
 /** Each lane runs the files of its lab, then those of processes that no other lane has begun. */

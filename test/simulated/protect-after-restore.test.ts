@@ -68,14 +68,15 @@ const stage = async () => {
     )
     return { ...result, events, backups, toDo: JSON.stringify(result.verdict.followUps ?? []) }
   }
-  const restore = async (flags: Flags) => {
+  const restore = async (flags: Flags, { openStore } = toStoreSources(store)) => {
     const open = async (name: string) => ({ archives: await openBackupChain(store, name, null, NO_ABORT), lossy: null })
     const { deps } = composeRestore(simulation, store, { name: await findLatest(), ...flags })
     const result = await executeRun({
       ...deps,
-      scenario: buildRestoreRunbook({ open }, undefined, toStoreSources(store).openStore),
+      scenario: buildRestoreRunbook({ open }, undefined, openStore),
     })
     expect(result.outcome, result.why).toBe('recovered')
+    return JSON.stringify(result.verdict.followUps ?? [])
   }
   return { simulation, store, protect, older, findLatest, lose, rebuild, restore }
 }
@@ -135,6 +136,16 @@ it.each([{ hiddenTopics: [] }, { hiddenTopics: ['__consumer_offsets'] }])(
     expect(await protect.round()).toBeNull()
   },
 )
+
+it('leaves a to-do if it cannot read whether an earlier restore has left these topics for later', async () => {
+  const { store, protect, lose, rebuild, restore } = await stage()
+  await lose()
+  await rebuild({ ...MAPPED, excludeTopics: ['orders'] })
+  const down = { ...toStoreSources(store), openStore: () => Promise.reject(new Error('the store is down')) }
+  const toDo = await restore({ ...MAPPED, what: 'data', topics: ['orders'] }, down)
+  expect(toDo).toMatch(/may stay paused.*the store is down.*kdr backup create/)
+  expect(await protect.round()).toMatch(/^paused/)
+})
 
 it('does not let the note of an earlier restore end the pause after another loss', async () => {
   const { simulation, protect, lose, rebuild } = await stage()

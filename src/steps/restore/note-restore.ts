@@ -10,7 +10,7 @@ import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
-import { explainUnread, findTopicId, hasFacts } from '../../model/facts.ts'
+import { explainUnread, findTopicId, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -40,6 +40,17 @@ export const formatBackupCommand = ({ options }: Pick<RestoreContext, 'options'>
 interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerClusterId'> {
   readonly topics: readonly { readonly name: string; readonly id: string | null; readonly end: number }[]
   readonly pending: readonly string[]
+  /** Why kdr cannot tell whether this restore completes an earlier one. It writes no note then. */
+  readonly unread?: string
+}
+
+const readLatestNote = async (world: ReadWorld, openStore: StoreOpener, now: SurveyWith<'clusterId'>) => {
+  // The survey's contents have only this run's topics, and the earlier note has only the others.
+  const present = now.partitions.known
+    ? { clusterId: now.clusterId.value, topics: now.partitions.value.topics }
+    : await world.backup.topics(null, world.clock.deadline(minutes(1)))
+  const notes = await useStoreBriefly(world, openStore, (store, signal) => readRestoreNotes(store, present, signal))
+  return notes[0]
 }
 
 const resolveFinishedRestore = async (
@@ -78,13 +89,12 @@ const resolveFinishedRestore = async (
   if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0) return { target: { ...ids, topics, pending } }
 
   // A restore of some topics counts only if an earlier restore has left them for later.
-  // The survey's contents have only this run's topics, and the earlier note has only the others.
-  const present = now.partitions.known
-    ? { clusterId: ids.clusterId, topics: now.partitions.value.topics }
-    : await world.backup.topics(null, world.clock.deadline(minutes(1)))
-  const [earlier] = await useStoreBriefly(world, openStore, (store, signal) =>
-    readRestoreNotes(store, present, signal),
-  ).catch(() => [])
+  let earlier: RestoreNote | undefined
+  try {
+    earlier = await readLatestNote(world, openStore, now)
+  } catch (error) {
+    return { target: { ...ids, topics, pending, unread: errorMessage(error) } }
+  }
   if (!earlier?.restore.pending.some((name) => restored.has(name))) return { nothing: 'only some topics are restored' }
   const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
   const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
@@ -110,7 +120,8 @@ export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpe
     resolve: async (world) =>
       openStore === undefined ? { nothing: 'there is no store' } : resolveFinishedRestore(restore, openStore, world),
     preview: () => 'write the ids of the cluster and its restored topics to the backup store',
-    act: async (world, { pending, topics, clusterId, formerClusterId }, stepSignal) => {
+    act: async (world, { pending, topics, clusterId, formerClusterId, unread }, stepSignal) => {
+      if (unread !== undefined) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
       const note: RestoreNote = {
         kind: 'restored',

@@ -37,6 +37,13 @@ export interface LossFinding {
   readonly by: string
 }
 
+/**
+ * Whether a verification has a doubt to report. A backup never counts the records that came after it, so its doubt is
+ * no news: the rebuild states that loss as a period.
+ */
+export const hasUnexpectedDoubt = ({ doubts, witness }: LossFinding): boolean =>
+  doubts.length > 0 && witness !== 'backup'
+
 export const buildLossFinding = (
   witness: LossFinding['witness'],
   by: string,

@@ -9,7 +9,7 @@ import type { Gate, RunEvent } from '../../engine/events.ts'
 import { isDestructiveEffect, isHarmlessEffect } from '../../engine/step.ts'
 import { getGuardName } from '../../model/guards.ts'
 import { formatLocation } from '../../model/location.ts'
-import { sumLostRecords } from '../../model/loss.ts'
+import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
 import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
@@ -55,9 +55,8 @@ const reportsLoss = ({
 }: RunEventOfType<'step.settled'>): boolean => {
   if (effect === 'lose-data' || shortfalls.length > 0 || lossSeconds) return true
   if (loss === undefined) return false
-  // Every verification of a rebuilt cluster has the doubt that a backup cannot count the records after it.
-  const isUsualDoubt = loss.witness === 'backup' && proves !== null
-  return sumLostRecords(loss.partitions) > 0 || (loss.doubts.length > 0 && !isUsualDoubt)
+  const isInDoubt = proves === null ? loss.doubts.length > 0 : hasUnexpectedDoubt(loss)
+  return sumLostRecords(loss.partitions) > 0 || isInDoubt
 }
 
 /** Formats the events of one run. It keeps state, so each run needs its own instance. */

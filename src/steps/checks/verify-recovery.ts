@@ -19,7 +19,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs, isUnknownBecause, valueOrSafeChoice } from '../../model/known.ts'
-import { decideLoss, formatLostRecords } from '../../model/loss.ts'
+import { decideLoss, formatLostRecords, hasUnexpectedDoubt } from '../../model/loss.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { FLAP_WINDOW_MS } from '../../survey/flapping.ts'
@@ -140,11 +140,9 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       if (progress.state !== 'done') return progress
       const lossFinding = loss.judge(now)
       // With a doubt, more records may be lost than kdr has counted, so no number is given here.
-      if (lossFinding.doubts.length > 0) {
-        // A backup never counts the records that came after it. The rebuild states that loss as a period.
-        if (lossFinding.witness === 'backup') return progress
+      if (hasUnexpectedDoubt(lossFinding))
         return { ...progress, brief: advise`${progress.measure?.total} checks passed, loss in doubt${remarks}` }
-      }
+      if (lossFinding.doubts.length > 0) return progress
 
       const lost = formatLostRecords(decideLoss({ findings: [lossFinding], isComplete: true })) ?? '0 records'
       const brief = advise`${progress.measure?.total} checks passed, ${lost} lost${remarks}`

@@ -14,8 +14,21 @@ const tier = (name: string, include: string[], test: Record<string, unknown> = {
   test: { name, include, experimental, setupFiles: ['test/helpers/advice-matchers.ts'], ...test },
 })
 
+// From version 24 on, Node loads TypeScript itself. Vite's loader turns every use of an import into a call, which costs
+// a simulation about a quarter of its time.
+const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRunner: false, nodeLoader: false } : {}
+
+/** These files call `vi.resetModules`, most of them through `useCommandLine`. Only Vite's loader supports that. */
+const RELOADING_FILES = [
+  'test/simulated/{abandon-command,left-changes,missing-data,restore-broker-failure}.test.ts',
+  'test/unit/adapters/stores/renewed-credentials.test.ts',
+]
+
 // Tests without real servers share the modules of their worker: loading the source for each file took longer than the
 // tests.
+const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: { ...experimental, ...loader } }
+const simulation = { testTimeout: simulationTimeout, hookTimeout: simulationTimeout, execArgv }
+
 export default defineConfig({
   test: {
     experimental,
@@ -23,14 +36,13 @@ export default defineConfig({
       tier(
         'unit',
         ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
-        { testTimeout: 60_000, isolate: false },
+        { ...inProcess, testTimeout: 60_000 },
       ),
       tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], {
-        testTimeout: simulationTimeout,
-        hookTimeout: simulationTimeout,
-        isolate: false,
-        execArgv,
+        ...inProcess,
+        ...simulation,
       }),
+      tier('reloading', RELOADING_FILES, simulation),
       tier('contract', ['test/contract/real-*.test.ts'], { testTimeout: 180_000, hookTimeout: 300_000 }),
       tier('real', ['test/real/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('docker', ['test/docker/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),

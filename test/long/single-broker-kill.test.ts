@@ -1,10 +1,11 @@
 // kill -9 of kdr around each effect of a real recovery; with KDR_KILLS=all at every line of its journal.
+
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
 import { parseEvents } from '../real/kdr-run.ts'
 import { killAndResume, runWithoutKill } from '../real/kill-and-resume.ts'
 
-const KILLS_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
 const TIMEOUT = ['--timeout', '40s']
 const ACTION_EVENTS: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
 
@@ -20,7 +21,7 @@ describe('a recovery in which kdr is killed, on Kafka 3.5', () => {
     const types = lines.map(({ type }) => type)
     expect(types.filter((type) => type === 'step.intent').length).toBeGreaterThan(1)
     for (const [at, { type, step }] of lines.entries()) {
-      if (KILLS_AT_EVERY_LINE) await killAndResume(lab, { KDR_KILL_LINE: String(at + 1) }, TIMEOUT)
+      if (KILLS_ALL) await killAndResume(lab, { KDR_KILL_LINE: String(at + 1) }, TIMEOUT)
       else if (ACTION_EVENTS.has(type))
         expect(await killAndResume(lab, { KDR_KILL_TYPE: type, KDR_KILL_STEP: String(step) }, TIMEOUT)).toBe(true)
     }

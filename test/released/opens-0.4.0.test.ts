@@ -8,6 +8,7 @@ import { hasLoadModeConfigs } from '../../src/model/contents.ts'
 import { listFenceMarkerNames } from '../../src/model/fence-acls.ts'
 import { type LeftKind, listLeftItems } from '../../src/model/left-changes.ts'
 import { seconds } from '../../src/units.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { quorumRunbook } from '../helpers/runbooks.ts'
 import { composeRun, makeGrantApprover } from '../simulated/harness.ts'
 import type { Simulation } from '../simulated/simulation.ts'
@@ -32,7 +33,7 @@ describe.each(COMPLETE_LOSS_CASES)(
     const cuts = lines
       .map((line, index) => ({ line, count: index + 1, name: `${line.type} ${'key' in line ? line.key : ''}` }))
       .slice(built, -1)
-      .filter(({ line }) => process.env['KDR_KILLS'] === 'all' || isUsualCut(line))
+      .filter(({ line }) => KILLS_ALL || isUsualCut(line))
 
     it.each(cuts)('reaches the same result when it is resumed after journal line $count ($name)', async ({ count }) => {
       const loss = await replayCompleteLoss(at('open', id), cluster, count)

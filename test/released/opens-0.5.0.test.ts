@@ -1,5 +1,6 @@
 // What kdr 0.5.0 wrote opens in this one, whole. The folder `store` comes from Kafka 4.3; 0.5.0 wrote the other samples
 // on its simulated cluster. With KDR_KILLS=all, the journals are cut at many more lines.
+
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
@@ -14,6 +15,7 @@ import { hasLoadModeConfigs } from '../../src/model/contents.ts'
 import { parseInstant, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../simulated/harness.ts'
 import { composeRestore, dumpPartition } from '../simulated/restore-setup.ts'
@@ -32,7 +34,6 @@ import { BROKER_START_CASES, CONNECT_CASES, CONNECT_OFFSETS_TOPIC } from './unfi
 
 const CLUSTER_ID = 'k0jI7mf3mc3YcqUFuxGvsg'
 const PASSPHRASE = 'correct-horse'
-const CUTS_EVERYWHERE = process.env['KDR_KILLS'] === 'all'
 
 const released = unpackReleasedSamples('0.5.0')
 afterAll(released.remove)
@@ -105,7 +106,7 @@ describe('a store in which kdr protect was paused during two rebuilds', () => {
 })
 
 testOpenRuns(at)
-testInterruptedLoads(at, CUTS_EVERYWHERE ? 'each kind of write' : 'half of the writes')
+testInterruptedLoads(at, KILLS_ALL ? 'each kind of write' : 'half of the writes')
 
 interface PlatformWrite {
   readonly lines: number
@@ -120,7 +121,7 @@ describe.each(BROKER_START_CASES)('a run that stopped between two broker starts:
   const starts = writes.filter(({ call }) => call === 'start').map((each) => each.lines)
   // The first broker is still starting, or it has rejoined and the next start is not in the journal yet.
   const usualCuts = [starts[0]!, starts[1]! - 1]
-  const cuts = CUTS_EVERYWHERE ? [...lines.keys()].slice(starts[0], starts.at(-1)! + 1) : usualCuts
+  const cuts = KILLS_ALL ? [...lines.keys()].slice(starts[0], starts.at(-1)! + 1) : usualCuts
 
   it.each(cuts)('starts each broker once when it is resumed after journal line %i', async (count) => {
     const simulation = await open()
@@ -157,7 +158,7 @@ describe.each(CONNECT_CASES)("a rebuild that waits for Connect's workers: $id", 
   const waiting = lines.findIndex(({ type }) => type === 'run.finished') + 1
   const loading = countUpTo('load-data')
   const afterFirstBatch = writes.findIndex((each) => each.lines === loading && each.call === 'produceRaw') + 1
-  const counts = CUTS_EVERYWHERE
+  const counts = KILLS_ALL
     ? [...lines.keys()].slice(countUpTo('create-topics'))
     : [waiting, countUpTo('confirm-connect-stopped')]
   const cuts = [

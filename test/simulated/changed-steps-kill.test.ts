@@ -1,5 +1,6 @@
 // kill -9 at every journal line, and the next life has other steps than the one that was killed: it reaches the same
 // end.
+
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -7,6 +8,7 @@ import type { Runbook, RunbookPart, Step } from '../../src/engine/step.ts'
 import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
@@ -105,7 +107,7 @@ const goOn = async (simulation: Simulation, scenario: Runbook<RecoveryOptions>) 
     : { told: false, result: first }
 }
 
-describe('a run that is killed at each journal line and resumed by a kdr version with different steps', () => {
+describe('a run that is killed and resumed by a kdr version with different steps', () => {
   it.each(VARIANTS)(
     'ends in the same state if %s',
     async (_, first, second) => {
@@ -114,7 +116,8 @@ describe('a run that is killed at each journal line and resumed by a kdr version
       expect(outcome, why).toBe('recovered')
       const lines = readJournal(whole.store.find(run)).lines
       for (const [at, { type }] of lines.entries()) {
-        if (!TOLD.has(type)) continue
+        const isSampled = KILLS_ALL || type === 'step.intent' || type === 'step.acted' || at % 5 === 0
+        if (!TOLD.has(type) || !isSampled) continue
         const killed = await broken(first)
         killed.crashAfterLine(at + 1)
         await executeRun(composeRun(killed, { pace: PACE, scenario: first }).deps).catch(() => {})

@@ -10,6 +10,7 @@ import { mapKnown, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
 import { buildIncidentReport } from '../../src/report/report.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { authorizeByAcls, parseAcl } from './authorizer.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
 import {
@@ -210,7 +211,7 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
     const lines = (await whole.loss.run({ resume: whole.run })).lines.slice(whole.before, -1)
     for (const [at, line] of lines.entries()) {
       const isUsual = line.type === 'step.acted' && /^(confirm-connect-stopped|written-replace-topics)$/.test(line.step)
-      if (!isUsual && process.env['KDR_KILLS'] !== 'all') continue
+      if (!isUsual && !KILLS_ALL) continue
       const { loss, run } = await begin()
       loss.simulation.crashAfterLine(at + 1)
       await expect(loss.run({ resume: run })).rejects.toThrow('killed')

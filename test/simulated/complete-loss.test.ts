@@ -1,4 +1,5 @@
 // Everything is lost, disks included: the cluster is built again, has its data, and its applications run.
+
 import { describe, expect, it } from 'vitest'
 import { isClusterDataLost } from '../../src/cli/commands/recover/rebuild-options.ts'
 import { createDrillApprover, createGrantApprover } from '../../src/engine/approval.ts'
@@ -9,8 +10,9 @@ import { spellCommands } from '../../src/model/advice.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { sampleUnknownVariants } from '../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
-import { asKnown, changeNode, changeVolume, listUnknownVariants } from '../helpers/survey.ts'
+import { asKnown, changeNode, changeVolume } from '../helpers/survey.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from './complete-loss-setup.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, listViolations } from './harness.ts'
@@ -176,7 +178,7 @@ describe.each(MODES)('a complete-loss recovery of a %s cluster that is not lost'
     const loss = await openBackedUpCluster({ mode })
     const { deps } = composeRebuild(loss)
     const survey = await deps.observe([...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])], null, NO_ABORT)
-    for (const { path, survey: less } of listUnknownVariants(survey)) {
+    for (const { path, survey: less } of sampleUnknownVariants(survey)) {
       const result = await rehearse({ ...deps, observe: async () => less })
       if (result.exit === 'ok') expect(result.gates, path).toEqual([])
     }

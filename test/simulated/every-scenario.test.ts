@@ -1,4 +1,5 @@
 // What holds for every scenario there is, and for each that will be: found out by going through the registry.
+
 import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { prepareDrillSchemas } from '../../src/drill/prepare.ts'
@@ -14,6 +15,7 @@ import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type RecoveryOptions, type Scenario } from '../../src/scenarios/scenario.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { sampleUnknownVariants } from '../helpers/repetitions.ts'
 import { listUnknownVariants } from '../helpers/survey.ts'
 import { composeRun, listViolations, openSimulation } from './harness.ts'
 import type { Simulation } from './simulation.ts'
@@ -189,7 +191,7 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
     const { deps } = await depsFor(entry, simulation)
     const survey = await deps.observe([...STANDARD_ASPECTS, ...(entry.aspects ?? [])], null, NO_ABORT)
     expect((await rehearse({ ...deps, observe: async () => survey })).exit, 'a healthy cluster').not.toBe('ok')
-    for (const dim of listUnknownVariants(survey)) {
+    for (const dim of sampleUnknownVariants(survey)) {
       const result = await rehearse({ ...deps, observe: async () => dim.survey })
       // Looking on is no licence: only a gate that would open is.
       if (result.exit === 'ok') expect(result.gates, dim.path).toEqual([])

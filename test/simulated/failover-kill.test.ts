@@ -1,7 +1,9 @@
 // Kills kdr in each of the three moves, and resumes. One run is killed around every effect in turn. With KDR_KILLS=all,
 // a new pair is also killed at each single line of the journal.
+
 import { describe, expect, it } from 'vitest'
 import { PAIR_RUN_KINDS, type PairRunKind } from '../../src/model/pair/pair.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { SimPair } from './pair.ts'
 
 const PREPARE: Readonly<Record<PairRunKind, (pair: SimPair) => Promise<unknown>>> = {
@@ -33,7 +35,6 @@ const describeEnd = async (pair: SimPair, kind: PairRunKind) => {
   }
 }
 
-const KILLS_ALL = process.env['KDR_KILLS'] === 'all'
 /** A failback has every step of a planned move. */
 const KINDS: readonly PairRunKind[] = KILLS_ALL ? PAIR_RUN_KINDS : ['failover', 'failback']
 

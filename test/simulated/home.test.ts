@@ -1,10 +1,12 @@
 // Where every disk is whole, following what `kdr diagnose` names leads back to a cluster that serves, and costs
 // nothing.
+
 import { expect, it } from 'vitest'
+import { countSeeds } from '../helpers/repetitions.ts'
 import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
 import { drawIncidentPlan, injectIncidents } from './incidents.ts'
 
-const SEEDS = Number(process.env['KDR_SEEDS'] ?? 120)
+const SEEDS = countSeeds(120)
 /** A test each, so that a night that fails hides no more than these. */
 const TOGETHER = 25
 

@@ -1,11 +1,13 @@
 // Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be
 // applied twice. One file per scenario lists the cases.
+
 import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import type { PlainWord } from '../../src/model/evidence.ts'
 import { seconds } from '../../src/units.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { composeRun, listViolations } from './harness.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -52,23 +54,30 @@ const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(15) }
 
 /** Between other lines kdr only reads. */
 const EFFECT_LINE_TYPES: ReadonlySet<string> = new Set(['step.intent', 'step.acted'])
-const KILL_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
+
+const parseLine = (line: string) => JSON.parse(line) as { readonly type: string; readonly step: string }
 
 /**
- * The lines around effects; for `torn`, only those of the first effect. The engine treats the other lines alike in every
- * case, so only the first case of a file adds one line of each type. KDR_KILLS=all does so for every case, and takes every
- * line for `after`.
+ * Returns the numbers of the journal lines at which to kill a run: the lines around effects, and for `torn` only those
+ * of the first effect. The first case of a file adds one line of each type. A later case leaves out the effects of the
+ * steps in `killedSteps`, except its own first effect. KDR_KILLS=all takes every line for `after`, and one line of each
+ * type for `torn`.
  */
-const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[], isFirstCase: boolean): readonly number[] => {
-  const types = lines.map((line) => (JSON.parse(line) as { readonly type: string }).type)
+export const selectKillLines = (
+  kind: 'after' | 'torn',
+  lines: readonly string[],
+  killedSteps: ReadonlySet<string> = new Set(),
+): readonly number[] => {
+  const parsed = lines.map(parseLine)
+  const types = parsed.map(({ type }) => type)
   // A run without effects has no other lines to offer.
-  const takesEachType = isFirstCase || !types.includes('step.intent')
-  return types.flatMap((type, at) => {
-    const isFirstOfType = types.indexOf(type) === at
+  const takesEachType = KILLS_ALL || killedSteps.size === 0 || !types.includes('step.intent')
+  return parsed.flatMap(({ type, step }, at) => {
+    const isEffect = EFFECT_LINE_TYPES.has(type)
     const isChosen =
-      KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type)
-        ? kind === 'after' || isFirstOfType
-        : takesEachType && isFirstOfType
+      types.indexOf(type) === at
+        ? takesEachType || isEffect
+        : kind === 'after' && (KILLS_ALL || (isEffect && !killedSteps.has(step)))
     return isChosen ? [at + 1] : []
   })
 }
@@ -82,7 +91,8 @@ const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | '
   return { second, result: await resumeAfterKill(second, killCase.given) }
 }
 
-export const describeKills = (cases: readonly KillCase[]): void =>
+export const describeKills = (cases: readonly KillCase[]): void => {
+  const killedSteps = { after: new Set<string>(), torn: new Set<string>() }
   describe.each(cases)('a run that is killed just before or after each change: $name', (killCase) => {
     const { outcome = 'recovered', invariants = listViolations } = killCase
     const end = (simulation: Simulation) =>
@@ -98,7 +108,9 @@ export const describeKills = (cases: readonly KillCase[]): void =>
         } = await executeRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
-        const lines = selectKillLines(kind, unkilled.store.find(run).read().lines, killCase === cases[0])
+        const journal = unkilled.store.find(run).read().lines
+        const lines = selectKillLines(kind, journal, killedSteps[kind])
+        for (const { type, step } of journal.map(parseLine)) if (type === 'step.intent') killedSteps[kind].add(step)
         expect(lines).not.toEqual([])
         for (const line of lines) {
           const { second, result } = await killAndResume(killCase, line, kind)
@@ -110,3 +122,4 @@ export const describeKills = (cases: readonly KillCase[]): void =>
       3_600_000,
     )
   })
+}

@@ -1,10 +1,12 @@
 // kill -9 of kdr during a restore in stages, with a topic that a client has written to. With KDR_KILLS=all, at every
 // line of the journal. Clients write to the open topics before the resume.
+
 import { expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { readJournal } from '../../src/engine/journal.ts'
 import { listOpenings } from '../../src/engine/run-state.ts'
 import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { parseAcl } from './authorizer.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
 
@@ -27,7 +29,7 @@ it.each([false, true])(
     expect(lines).toContainEqual(expect.objectContaining({ type: 'step.settled', step: 'written-load-data' }))
     for (const [at, line] of lines.slice(0, -1).entries()) {
       const isUsual = line.type === (isFenced ? 'step.acted' : 'step.intent') && /^(first|written)-/.test(line.step)
-      if (!isUsual && process.env['KDR_KILLS'] !== 'all') continue
+      if (!isUsual && !KILLS_ALL) continue
       const { loss, given } = await begin()
       loss.simulation.crashAfterLine(at + 1)
       await expect(loss.run(given)).rejects.toThrow('killed')

@@ -1,8 +1,10 @@
 // The episodes of test/long/random-faults.test.ts in the simulation: the same seeds, clients, operator and judge.
+
 import { expect, it } from 'vitest'
 import { playEpisode } from '../chaos/episode.ts'
 import { chooseEpisodes, drawPlan, type SeededPlan } from '../chaos/plan.ts'
 import { openSimulatedCluster } from '../chaos/simulated-cluster.ts'
+import { countSeeds } from '../helpers/repetitions.ts'
 import { findEffectsWithoutIntent, openSimulation } from './harness.ts'
 
 /** Each of these has found a fault in kdr. */
@@ -25,10 +27,7 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [1845, 'kill:q1,q2 wait:11 wipe:q3 wait:11 @4:killkdr'],
   [100, 'reassign kill:b2 wait:1 isolate:b3 wait:11 @2:killkdr'],
 ]
-const DRAWN_EPISODES = Array.from(
-  { length: Number(process.env['KDR_SEEDS'] ?? 28) },
-  (_, at): SeededPlan => [at + 1, drawPlan(at + 1)],
-)
+const DRAWN_EPISODES = Array.from({ length: countSeeds(28) }, (_, at): SeededPlan => [at + 1, drawPlan(at + 1)])
 
 /** Returns the summary of an episode that has passed the judge. */
 const play = async (seed: number, plan: string): Promise<string> => {

@@ -15,6 +15,7 @@ import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import { selectKillLines } from './kill-and-resume.ts'
 import {
   backUpSimulation,
   composeRestore,
@@ -603,7 +604,7 @@ describe('restore of a backup', () => {
   )
 
   it.each(['resume', 'anew'] as const)(
-    'restores the same records after a kill at each journal line (next run: %s)',
+    'restores the same records after a kill before or after each change (next run: %s)',
     async (how) => {
       const store = createMemoryStore()
       const first = await openSourceCluster()
@@ -611,8 +612,7 @@ describe('restore of a backup', () => {
       const whole = openSimulation({ topics: [] })
       const { run } = await executeRun(composeRestore(whole, store, { name }).deps)
       const wanted = await dumpAllPartitions(first)
-      const lines = whole.store.find(run).read().lines.length
-      for (let line = 1; line <= lines; line += 1) {
+      for (const line of selectKillLines('after', whole.store.find(run).read().lines)) {
         const killed = openSimulation({ topics: [] })
         killed.crashAfterLine(line)
         await executeRun(composeRestore(killed, store, { name }).deps).catch(() => {})

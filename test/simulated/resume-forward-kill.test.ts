@@ -1,11 +1,13 @@
 // A resume repeats no settled change, although clients have written since the kill. One run of each runbook is killed
 // after every step in turn. With KDR_KILLS=all, a new run is also killed at each single line of the journal.
+
 import { describe, expect, it } from 'vitest'
 import { createJunitReport } from '../../src/cli/output/junit.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { type JournalLine, readJournal } from '../../src/engine/journal.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { type Incident, RUNBOOK_CASES } from './runbook-cases.ts'
 
 /** Until the switch, a mirror may overwrite the offsets on a side that has no clients yet. So kdr sets them again. */
@@ -72,7 +74,7 @@ describe.each(RUNBOOK_CASES)('a resumed $id run', ({ id, open }) => {
     expect(last.junit.text()).toContain('failures="0" errors="0"')
   })
 
-  it.runIf(process.env['KDR_KILLS'] === 'all')(
+  it.runIf(KILLS_ALL)(
     'repeats no finished change when it is killed at any journal line',
     async () => {
       const { length } = (await live(await open())).lines

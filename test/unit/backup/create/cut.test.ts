@@ -1,5 +1,6 @@
 // Backs up a cluster while transactions are under way, and judges each chain by what its applications would find:
 // whole transactions, and offsets that match the results.
+
 import { describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
 import {
@@ -16,10 +17,11 @@ import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-recor
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { countSeeds } from '../../../helpers/repetitions.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 import { TransactionalCluster } from '../../../helpers/transactional-cluster.ts'
 
-const SEEDS = Number(process.env.KDR_SEEDS ?? 12)
+const SEEDS = countSeeds(12)
 const TOPICS = ['in', 'middle', 'out', 'debit', 'credit']
 const OPTIONS: CreateBackupOptions = {
   type: 'auto',

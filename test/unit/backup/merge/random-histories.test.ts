@@ -1,5 +1,6 @@
 // After any sequence of backups, changes of topics, merges, kills and deletions, each archive in the store restores
 // what its backup restored when it was new. KDR_SEEDS plays more histories, and KDR_SEED only one.
+
 import { describe, expect, it } from 'vitest'
 import { createCatalogCache } from '../../../../src/backup/read/catalog.ts'
 import { getOriginal } from '../../../../src/backup/read/links.ts'
@@ -11,11 +12,12 @@ import { makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { appendBatch, digestBatches, ProtectedStore } from '../../../helpers/protected-store.ts'
+import { countSeeds } from '../../../helpers/repetitions.ts'
 import { makeNoise } from '../../../helpers/sample-archive.ts'
 
 const STEPS = 50
-const { KDR_SEED, KDR_SEEDS = '2' } = process.env
-const SEEDS = KDR_SEED === undefined ? Array.from({ length: Number(KDR_SEEDS) }, (_, at) => at) : [Number(KDR_SEED)]
+const { KDR_SEED } = process.env
+const SEEDS = KDR_SEED === undefined ? Array.from({ length: countSeeds(2) }, (_, at) => at) : [Number(KDR_SEED)]
 const PAUSES = [...Array(12).fill(seconds(10)), minutes(3), minutes(3), minutes(40), hours(4), days(2)]
 
 class Killed extends Error {}

@@ -1,6 +1,7 @@
 // A year of kdr protect against a plain ledger. Backups, merges, deletions and the reading of a restore are real; the
 // cluster and the store are in memory. To keep a seed cheap, kdr runs only at a few times, minutes to months apart.
 // KDR_SEEDS=1000 plays more years, KDR_SEED=7 only this one.
+
 import { expect, it } from 'vitest'
 import { createSeededRandom } from '../../../../src/adapters/simulated/clock.ts'
 import { getOriginal } from '../../../../src/backup/read/links.ts'
@@ -9,11 +10,12 @@ import { days, hours, minutes, seconds } from '../../../../src/units.ts'
 import { FakeCluster, makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
 import { listRecords, makeCheapKeys, ProtectProcess } from '../../../helpers/protect-process.ts'
 import { appendBatch } from '../../../helpers/protected-store.ts'
+import { countSeeds } from '../../../helpers/repetitions.ts'
 
-const { KDR_SEED, KDR_SEEDS = '6' } = process.env
+const { KDR_SEED } = process.env
 /** A topic is deleted whose records are only in a lost, and in an archived full backup. */
 const RARE_SEEDS = [39, 336]
-const FIRST_SEEDS = Array.from({ length: Number(KDR_SEEDS) }, (_, at) => at + 1)
+const FIRST_SEEDS = Array.from({ length: countSeeds(6) }, (_, at) => at + 1)
 const SEEDS = KDR_SEED === undefined ? [...new Set([...FIRST_SEEDS, ...RARE_SEEDS])] : [Number(KDR_SEED)]
 const KEEP_DAYS = 30
 const SEASONS = 3

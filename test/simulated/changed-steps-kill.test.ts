@@ -1,5 +1,5 @@
-// kill -9 at every journal line, and the next life has other steps than the one that was killed: it reaches the same
-// end.
+// A killed run reaches the same end if a kdr with other steps resumes it. It is killed around each effect and at a
+// sample of the other lines that record a step; with KDR_KILLS=all, at all of them.
 
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'

@@ -35,6 +35,12 @@ export const describePlatformContract = (
     beforeAll(async () => {
       subject = await setUp()
       await healCluster(subject)
+      // On a busy machine, the first read of a pod's disk can time out, and kdr then waits before it asks again.
+      await eventually(subject, 'the disks of every broker are read', async () => {
+        const nodes = await subject.ports.platform.members(newDeadline(subject))
+        const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+        return brokers.every(({ id, volumes }) => id.known && volumes[0]?.state.known)
+      })
     })
     testPlatformReads(() => subject)
     testPreconditions(() => subject)

@@ -84,8 +84,12 @@ export const findNodeIdInEnv = (
     getContainerEnv(container, ...names) ?? findIdInPodFields(pod, container, names) ?? findIdInInitContainer(pod)
   return text !== undefined && /^\d+$/.test(text)
     ? known(Number(text), source)
-    : unknown('kdr found no id on its disk, in its log or in its environment', source)
+    : unknown('its environment has no id', source)
 }
+
+/** Says why a node's id is unknown. A disk that kdr has not read may still have it. */
+export const explainMissingId = (disks: Known<readonly PodDisk[]>): Known<never> =>
+  unknown(disks.known ? 'its disk has no id' : `the id on its disk is unread: ${disks.why}`, disks.by)
 
 /** The shares of the request timeout for reading a pod's settings, and for reading its disks and log. */
 const TIMEOUT_SHARES = { settings: 0.5, inspection: 0.75 } as const
@@ -335,7 +339,7 @@ export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)
         idInLog === null
           ? findNodeIdInEnv(container, roles, pod ?? {})
           : known(idInLog, `log of ${getPodName(pod ?? {})}`)
-      return { disks, id: idOnDisk ?? fallbackId }
+      return { disks, id: idOnDisk ?? (fallbackId.known ? fallbackId : explainMissingId(disks)) }
     },
   }
 }

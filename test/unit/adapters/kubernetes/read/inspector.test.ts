@@ -5,9 +5,13 @@ import path from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { buildDiskCommand, parseDiskScriptOutput } from '../../../../../src/adapters/kubernetes/disks/contents.ts'
 import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
-import { findNodeIdInEnv, findNodeIdInLog } from '../../../../../src/adapters/kubernetes/read/inspector.ts'
+import {
+  explainMissingId,
+  findNodeIdInEnv,
+  findNodeIdInLog,
+} from '../../../../../src/adapters/kubernetes/read/inspector.ts'
 import { getContainerSettings, listPodAddresses } from '../../../../../src/adapters/kubernetes/read/nodes.ts'
-import { known } from '../../../../../src/model/known.ts'
+import { known, unknown } from '../../../../../src/model/known.ts'
 import { makePod, makeSnapshot } from '../../../../helpers/kubernetes-objects.ts'
 import { createTestFolder } from '../../../../helpers/temp-folder.ts'
 
@@ -30,6 +34,13 @@ describe('inspecting the disk of a pod', () => {
   }
   beforeEach(() => {
     root = createTestFolder('disk with spaces')
+  })
+
+  it('says that a disk has no id only if it has read the disk', () => {
+    expect(explainMissingId(known(look(folder('top')), 'disks'))).toMatchObject({ why: 'its disk has no id' })
+    expect(explainMissingId(unknown('no answer in time', 'disks'))).toMatchObject({
+      why: 'the id on its disk is unread: no answer in time',
+    })
   })
 
   it.each([['top'], ['top', 'kafka-log0']])('reports a disk that is only formatted as blank: %s', (...at) => {

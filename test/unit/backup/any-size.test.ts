@@ -1,26 +1,22 @@
 // The heap that a large backup takes, not the time: ten times as many segments must not take more.
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import { expect, it } from 'vitest'
 import { numberColumn, PackedRows } from '../../../src/backup/format/packed-rows.ts'
 import { ScratchMemory } from '../../../src/backup/format/scratch.ts'
 import { readStoreInventory } from '../../../src/backup/prune/inventory.ts'
 import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import { openBackupChain } from '../../../src/backup/read/chain.ts'
+import { collectGarbage } from '../../helpers/garbage.ts'
 import { makeLargeBackup } from '../../helpers/large-backup.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 
 const MIB = 1024 * 1024
 
-setFlagsFromString('--expose-gc')
-const collect = runInNewContext('gc') as () => void
-
 /** The heap that the result of `work` takes, in bytes. */
 const heldBy = async (work: () => Promise<unknown>): Promise<number> => {
-  collect()
+  collectGarbage()
   const before = process.memoryUsage().heapUsed
   const result = await work()
-  collect()
+  collectGarbage()
   const held = process.memoryUsage().heapUsed - before
   expect(result).toBeTruthy()
   // The heap shrinks when the collector frees something of an earlier test; that must not lower the limit.

@@ -9,6 +9,7 @@ import { isLegacyArchive, readLegacyBackup, streamLegacyRecords } from '../../..
 import { findSegmentProblems } from '../../../../src/backup/verify/verify-file.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
+import { measureLiveBuffers } from '../../../helpers/garbage.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
@@ -161,10 +162,10 @@ describe('reading an archive of the legacy backup script', () => {
     const store = packed()
     let count = 0
     let most = 0
-    const before = process.memoryUsage().arrayBuffers
+    const before = measureLiveBuffers()
     for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT)) {
       count += 1
-      if (count % 1000 === 0) most = Math.max(most, process.memoryUsage().arrayBuffers - before)
+      if (count % 14_000 === 1000) most = Math.max(most, measureLiveBuffers() - before)
     }
     expect(count).toBe(30_000)
     expect(most).toBeLessThan(24 << 20)

@@ -1,13 +1,12 @@
 // What happens to the connection if a broker does not answer in time. The mock server supports just enough of Kafka for
 // a login: ApiVersions.
 import { connect, createServer, type Server, type Socket } from 'node:net'
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
 import { afterEach, expect, test } from 'vitest'
 import { BrokerLink, type LinkTimeoutMode } from '../../../../../src/adapters/kafka/connection/link.ts'
 import { ListGroups } from '../../../../../src/adapters/kafka/messages/groups.ts'
 import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 import { KdrError } from '../../../../../src/errors.ts'
+import { measureLiveBuffers } from '../../../../helpers/garbage.ts'
 import { getPort, listenOnLoopback } from '../../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 
@@ -128,20 +127,12 @@ test('a broker connection does not send a request for an API that the broker doe
 })
 
 test('a broker connection does not keep old responses in memory', async () => {
-  setFlagsFromString('--expose-gc')
-  const collect = runInNewContext('gc') as () => void
   const broker = await slowBroker('g'.repeat(30_000))
   broker.release()
   const link = linkTo(broker.port, 'breaks')
   await link.request(ListGroups, null, NO_ABORT)
-  collect()
-  const before = process.memoryUsage().arrayBuffers
+  const before = measureLiveBuffers()
   for (let asked = 0; asked < 300; asked += 1) await link.request(ListGroups, null, NO_ABORT)
-  // V8 frees collected buffers in another thread, a moment later.
-  const kept = () => {
-    collect()
-    return process.memoryUsage().arrayBuffers - before
-  }
-  await expect.poll(kept).toBeLessThan(2_000_000)
+  expect(measureLiveBuffers() - before).toBeLessThan(2_000_000)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })

@@ -41,7 +41,7 @@ interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerCluster
   readonly topics: readonly { readonly name: string; readonly id: string | null; readonly end: number }[]
   readonly pending: readonly string[]
   /** Why kdr cannot tell whether this restore completes an earlier one. It writes no note then. */
-  readonly unread?: string
+  readonly unread: string | null
 }
 
 const readLatestNote = async (world: ReadWorld, openStore: StoreOpener, now: SurveyWith<'clusterId'>) => {
@@ -81,24 +81,25 @@ const resolveFinishedRestore = async (
     id: findTopicId(now, name),
     end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
   }))
-  const ids = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id }
+  const common = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id, unread: null }
 
   const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
   const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
   const isSelection = options.topics.length > 0 && pending.length > 0
-  if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0) return { target: { ...ids, topics, pending } }
+  if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0)
+    return { target: { ...common, topics, pending } }
 
   // A restore of some topics counts only if an earlier restore has left them for later.
   let earlier: RestoreNote | undefined
   try {
     earlier = await readLatestNote(world, openStore, now)
   } catch (error) {
-    return { target: { ...ids, topics, pending, unread: errorMessage(error) } }
+    return { target: { ...common, topics, pending, unread: errorMessage(error) } }
   }
   if (!earlier?.restore.pending.some((name) => restored.has(name))) return { nothing: 'only some topics are restored' }
   const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
   const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
-  return { target: { ...ids, topics: [...kept, ...topics], pending: stillPending } }
+  return { target: { ...common, topics: [...kept, ...topics], pending: stillPending } }
 }
 
 /** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
@@ -121,7 +122,7 @@ export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpe
       openStore === undefined ? { nothing: 'there is no store' } : resolveFinishedRestore(restore, openStore, world),
     preview: () => 'write the ids of the cluster and its restored topics to the backup store',
     act: async (world, { pending, topics, clusterId, formerClusterId, unread }, stepSignal) => {
-      if (unread !== undefined) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
+      if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
       const note: RestoreNote = {
         kind: 'restored',

@@ -20,7 +20,7 @@ let addresses: readonly string[]
 
 const getMetadataLogPath = (node: string): string =>
   path.join(sandbox.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG_DIR)
-const diagnose = () => sandbox.json(['diagnose', '--cluster', NAME])
+const diagnose = () => sandbox.json(['diagnose', ...CLUSTER])
 const readEpoch = async (): Promise<number> => (await clients.kafka.quorum(addresses, newDeadline()))?.leaderEpoch ?? -1
 const readBrokerUids = async () =>
   Object.entries(await clients.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))

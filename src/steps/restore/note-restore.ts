@@ -120,7 +120,10 @@ export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpe
     isRoutine: () => true,
     resolve: async (world) =>
       openStore === undefined ? { nothing: 'there is no store' } : resolveFinishedRestore(restore, openStore, world),
-    preview: () => 'write the ids of the cluster and its restored topics to the backup store',
+    preview: ({ unread }) =>
+      unread === null
+        ? 'write the ids of the cluster and its restored topics to the backup store'
+        : 'leave the backup store unchanged, because kdr could not look for an earlier restore',
     act: async (world, { pending, topics, clusterId, formerClusterId, unread }, stepSignal) => {
       if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]

@@ -9,6 +9,7 @@ import { withoutDiskComparison, withoutLossCounting } from './mutants.ts'
 
 const ONE = process.env['KDR_SEED']
 const ALL_SEEDS = 300
+const CI_SEEDS = ALL_SEEDS / 3
 const COUNT = ONE === undefined ? countSeeds(ALL_SEEDS) : 1
 const FIRST = Number(ONE ?? 1)
 /** A test each, so that a night that fails hides no more than these. */
@@ -42,9 +43,9 @@ describe.each([
   ['the comparison of the disks', withoutDiskComparison, /records are gone that a disk had/],
   ['the counting of lost records', withoutLossCounting, /false count: kdr says none/],
 ])('a deliberately broken kdr without %s', (_, build, problem) => {
-  it('is caught by the invariants within the seeds of a release', async () => {
+  it('is caught by the invariants within the seeds that CI plays', async () => {
     const found: string[] = []
-    for (let seed = 1; seed <= ALL_SEEDS && found.length === 0; seed += 1) {
+    for (let seed = 1; seed <= CI_SEEDS && found.length === 0; seed += 1) {
       const chaosCase = drawChaosCase(seed)
       if (chaosCase.incidents.some((blow) => FOLDER_INCIDENTS.some((each) => each === blow)))
         found.push(...(await runChaosCase(chaosCase, build)).problems)

@@ -1,5 +1,6 @@
 // One project per tier: what is real differs, and so does how long it may take.
 import { defineConfig } from 'vitest/config'
+import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 // Every tier is a new process, and would compile the whole source again.
 const experimental = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
@@ -29,9 +30,20 @@ const RELOADING_FILES = [
 const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: { ...experimental, ...loader } }
 const simulation = { testTimeout: simulationTimeout, hookTimeout: simulationTimeout, execArgv }
 
+/** In a clean checkout, vitest starts the smallest files last. These are small, but take longest. */
+const LONGEST_FILES = /\/real\/(every-scenario-4|backup-round-trip)\.test\.ts$/
+
+class LongestFirstSequencer extends BaseSequencer {
+  override async sort(files: TestSpecification[]) {
+    const rank = ({ moduleId }: TestSpecification) => (LONGEST_FILES.test(moduleId) ? 0 : 1)
+    return (await super.sort(files)).toSorted((a, b) => rank(a) - rank(b))
+  }
+}
+
 export default defineConfig({
   test: {
     experimental,
+    sequence: { sequencer: LongestFirstSequencer },
     projects: [
       tier(
         'unit',

@@ -88,9 +88,8 @@ const CI = {
     nodeVersion: FAST_NODE,
     ...NEEDS_KAFKA,
     files: take(
-      'contract/real-kafka-4',
-      'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|backup-4|backup-stores|released-4)',
-      'real/(complete-loss-clients|random-faults)',
+      'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|released-4)',
+      'real/(backup-round-trip|backup-stores|complete-loss-clients|random-faults)',
       'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
     ),
   },
@@ -102,7 +101,7 @@ const CI = {
     minutes: 3,
     workers: 1,
     ...NEEDS_KAFKA,
-    files: take('contract/real-(directory|registry|released-leases|s3|system)'),
+    files: take('contract/real-(directory|kafka-requests|released-leases|s3|system)'),
   },
   kubernetes: {
     minutes: 10,

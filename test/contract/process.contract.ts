@@ -80,6 +80,14 @@ const describeWithLab = (
   })
 }
 
+/** The contracts of Kafka's requests. They stop no node. */
+export const describeRequestContracts = (kafka: LabVersion): void =>
+  describeWithLab(kafka, [], (subject) => {
+    describeKafkaContract(kafka, subject)
+    describeKafkaBackupContract(kafka, subject)
+    describeKafkaRawContract(kafka, subject)
+  })
+
 /** All cluster contracts, on a lab of this version. */
 export const describeProcessContracts = (kafka: LabVersion): void =>
   describeWithLab(kafka, [], (subject) => {

@@ -22,8 +22,10 @@ import { waitUntil } from './waiting.ts'
 
 const countRecords = ({ records }: CorpusSnapshot) => records.length
 
-export const describeBackups = (kafka: LabVersion) =>
+/** `round-trip` leaves out the cases that unit tests and simulations have as well. */
+export const describeBackups = (kafka: LabVersion, extent: 'all' | 'round-trip' = 'all') =>
   describe(`backups on Kafka ${kafka}`, () => {
+    const repetition = it.runIf(extent === 'all')
     const source = `source${kafka.replace('.', '')}`
     const target = `target${kafka.replace('.', '')}`
     let backups: BackupHarness
@@ -75,7 +77,7 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(await backups.names()).toEqual([full])
     })
 
-    it('shows the backup, and verifies it file by file and record by record', async () => {
+    repetition('shows the backup, and verifies it file by file and record by record', async () => {
       const shown = await backups.backup(['show', 'latest', '--store', backups.store])
       expectExit(shown, 0)
       expect(shown.out).toContain('corpus.codec.zstd')
@@ -119,7 +121,7 @@ export const describeBackups = (kafka: LabVersion) =>
       ).toEqual([])
     })
 
-    it('backs up the new records incrementally', async () => {
+    repetition('backs up the new records incrementally', async () => {
       await backups.write('more', source)
       atIncremental = await backups.snapshot(source)
       const created = await backups.create(source, '--incremental')
@@ -134,16 +136,19 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(await backups.names()).toEqual([full, second])
     })
 
-    it('backs up a recreated topic from its beginning in an incremental backup, even if it now has more records than the old topic', async () => {
-      await backups.write('recreate', source, '35')
-      const created = await backups.create(source, '--incremental')
-      expect(created).toMatchObject({
-        type: 'incremental',
-        status: 'complete',
-        records: 35,
-      })
-      forced = created.name
-    })
+    repetition(
+      'backs up a recreated topic from its beginning in an incremental backup, even if it now has more records than the old topic',
+      async () => {
+        await backups.write('recreate', source, '35')
+        const created = await backups.create(source, '--incremental')
+        expect(created).toMatchObject({
+          type: 'incremental',
+          status: 'complete',
+          records: 35,
+        })
+        forced = created.name
+      },
+    )
 
     it('restores nothing without approval or in a dry run', async () => {
       await backups.down(source)
@@ -192,7 +197,7 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('changes nothing if the same backup is restored a second time', async () => {
+    repetition('changes nothing if the same backup is restored a second time', async () => {
       const result = await backups.backup([
         'restore',
         full,
@@ -207,13 +212,13 @@ export const describeBackups = (kafka: LabVersion) =>
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('restores a chain of backups with a topic prefix, beside the existing topics', async () => {
+    repetition('restores a chain of backups with a topic prefix, beside the existing topics', async () => {
       const restored = await backups.restore(target, second, 'all', '--topic-prefix', 'chain.')
       expect(restored).toMatchObject({ records: countRecords(atIncremental) })
       expect(diffSnapshots(atIncremental, await backups.snapshot(target, 'chain.'), ALLOWED_DIFFERENCES)).toEqual([])
     })
 
-    it('restores no record from before a topic was recreated', async () => {
+    repetition('restores no record from before a topic was recreated', async () => {
       await backups.restore(target, forced, 'all', '--topic-prefix', 'anew.', '--topic', 'corpus.recreated')
       const { records } = await backups.snapshot(target, 'anew.')
       expect(records.map(({ value }) => Buffer.from(value ?? '', 'base64').toString())).toEqual(
@@ -221,7 +226,7 @@ export const describeBackups = (kafka: LabVersion) =>
       )
     })
 
-    it('refuses existing topics that have records or another partition count', async () => {
+    repetition('refuses existing topics that have records or another partition count', async () => {
       await backups.write('strangers', target, 'theirs.')
       const output = await expectRefused(5, full, backups.store, 'theirs.')
       expect(output).toContain('theirs.corpus.codec.none')
@@ -256,7 +261,8 @@ export const describeBackups = (kafka: LabVersion) =>
         return result.out + output
       }
 
-      it.each(positions)('is refused by verify and restore if a bit is flipped (position: %s)', async (position) => {
+      const flipped = extent === 'all' ? positions : (['middle'] as const)
+      it.each(flipped)('is refused by verify and restore if a bit is flipped (position: %s)', async (position) => {
         const bytes = statSync(archive(full)).size
         expect(
           await expectDamageFound(position, [full], (store) =>
@@ -265,7 +271,7 @@ export const describeBackups = (kafka: LabVersion) =>
         ).toContain(full)
       })
 
-      it('is refused by verify and restore if the archive is truncated', async () => {
+      repetition('is refused by verify and restore if the archive is truncated', async () => {
         const bytes = statSync(archive(full)).size
         expect(
           await expectDamageFound('cut', [full], (store) =>
@@ -274,11 +280,11 @@ export const describeBackups = (kafka: LabVersion) =>
         ).toContain(full)
       })
 
-      it('is refused by verify and restore if an earlier backup of its chain is missing', async () => {
+      repetition('is refused by verify and restore if an earlier backup of its chain is missing', async () => {
         expect(await expectDamageFound('link', [second], () => {}, second)).toContain(full)
       })
 
-      it('is refused by verify and restore if two segments are swapped', async () => {
+      repetition('is refused by verify and restore if two segments are swapped', async () => {
         let swapped: readonly string[] = []
         const output = await expectDamageFound('swap', [full], (store) => {
           swapped = swapSegments(store, full)
@@ -286,7 +292,7 @@ export const describeBackups = (kafka: LabVersion) =>
         expect(swapped.some((entry) => output.includes(entry))).toBe(true)
       })
 
-      it('is refused by verify and restore if a segment is missing', async () => {
+      repetition('is refused by verify and restore if a segment is missing', async () => {
         const [gone] = extractManifest(backups.store, full).entries.filter((entry) => entry.path.startsWith('data/'))
         expect(
           await expectDamageFound('segment', [full], (store) => removeArchiveEntry(store, full, gone?.path ?? '')),
@@ -303,7 +309,7 @@ export const describeBackups = (kafka: LabVersion) =>
       })
     })
 
-    it('restores no record that is newer than --to-time', async () => {
+    repetition('restores no record that is newer than --to-time', async () => {
       const at = Date.parse('2020-01-01T00:00:00Z')
       await backups.restore(
         target,

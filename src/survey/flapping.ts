@@ -23,6 +23,13 @@ const TAIL_LINES = 5000
 const ZOOKEEPER_SESSION_PATTERN = /\[ZooKeeperClient Kafka server\] Session expired/
 const buildFencingPattern = (id: number): RegExp => new RegExp(`Fencing broker ${id} .*session has timed out`)
 
+/**
+ * Cuts a controller's log at the broker's last registration. The session of its previous process may time out after the
+ * current one has started, but always before that one registers.
+ */
+const sinceRegistration = (log: readonly string[], id: number): readonly string[] =>
+  log.slice(log.findLastIndex((line) => line.includes(`RegisterBrokerRecord(brokerId=${id},`)) + 1)
+
 const readLog = async (context: SurveyContext, { name }: ClusterNode, previous: boolean) => {
   const read = (signal: AbortSignal) => context.ports.platform.logs(name, { tail: TAIL_LINES, previous }, signal)
   const log = await readInWave(context, 'last', `log of ${name}`, read)
@@ -114,7 +121,7 @@ const createSessionLogReader = (
   return async ({ id }: SurveyedBroker) => {
     if (leader === undefined || !displaced.has(id)) return []
     log ??= readLog(context, leader, false)
-    return listLogTimes(await log, buildFencingPattern(id), context.clock.now())
+    return listLogTimes(sinceRegistration(await log, id), buildFencingPattern(id), context.clock.now())
   }
 }
 

@@ -67,8 +67,8 @@ const SIMULATION_FILES = take(
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
 const QUICK = [
-  { name: 'unit', minutes: 2, workers: 2, files: take('unit/*', 'manual/*', 'released/*') },
-  { name: 'simulated', minutes: 1, workers: 2, files: take('simulated/*', 'contract/simulated') },
+  { name: 'unit', minutes: 3, workers: 2, files: take('unit/*', 'manual/*', 'released/*') },
+  { name: 'simulated', minutes: 2, workers: 2, files: take('simulated/*', 'contract/simulated') },
   { name: 'drill', minutes: 1, workers: 1, ...NEEDS_KAFKA, files: take('real/drill') },
 ]
 
@@ -79,10 +79,10 @@ const QUICK = [
 const FAST_NODE = '24'
 
 const CI = {
-  slow: { minutes: 9, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
-  bundle: { minutes: 2, workers: 1, files: BUNDLE_FILES },
+  slow: { minutes: 13, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
+  bundle: { minutes: 4, workers: 1, files: BUNDLE_FILES },
   real: {
-    minutes: 16,
+    minutes: 14,
     workers: 2,
     raisesPriority: true,
     nodeVersion: FAST_NODE,
@@ -133,10 +133,10 @@ const BACKGROUND = {
 }
 
 const LONG = [
-  { name: 'long-docker', minutes: 175, ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', minutes: 350, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-docker', minutes: 190, ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', minutes: 405, ...KUBERNETES, files: take('*kubernetes*') },
   { name: 'long-hosts', minutes: 5, ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', minutes: 685, ...NEEDS_KAFKA, files: take('*') },
+  { name: 'long-process', minutes: 670, ...NEEDS_KAFKA, files: take('*') },
 ].map((tier) => ({ ...tier, nodeVersion: FAST_NODE }))
 
 /** Each lane runs the files of its lab, then those of processes that no other lane has begun. */

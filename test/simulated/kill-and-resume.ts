@@ -100,7 +100,7 @@ export const describeKills = (cases: readonly KillCase[]): void => {
     // The engine handles a torn line in the same way for every case.
     const kinds = KILLS_ALL || killCase === cases[0] ? (['after', 'torn'] as const) : (['after'] as const)
     it.each(kinds)(
-      'resumes to the same state as without a kill, whether the last journal line is complete or torn (%s)',
+      'resumes to the same state as without a kill (kind of kill: %s)',
       async (kind) => {
         const unkilled = await killCase.broken()
         const {

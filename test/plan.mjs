@@ -50,19 +50,19 @@ const SLOW_FILES = take(
   // They play hundreds of runs.
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.
-  'simulated/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
-  'simulated/(abandon*|protect-after-restore|restore-quotas|left-changes|assumed-grants|expired-lock)',
-  'simulated/(restore-(broker-failure|client-state)|recover-data-history|diagnose-(clients|unfinished-restore))',
+  'simulated/*/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
+  'simulated/*/(abandon*|protect-after-restore|restore-quotas|left-changes|assumed-grants|expired-lock)',
+  'simulated/*/(restore-(broker-failure|client-state)|recover-data-history|diagnose-(clients|unfinished-restore))',
 )
 
 // Hundreds of runs in virtual time, so a busy machine does not change their results.
 const SIMULATION_FILES = take(
-  'simulated/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
-  'simulated/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
-  'simulated/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
-  'simulated/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
-  'simulated/(operator|stall-evidence|zookeeper-sets)',
-  'simulated/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
+  'simulated/*/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
+  'simulated/*/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
+  'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
+  'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
+  'simulated/*/(operator|stall-evidence|zookeeper-sets)',
+  'simulated/*/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.

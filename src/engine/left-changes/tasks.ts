@@ -1,6 +1,6 @@
 // Says which tasks make a temporary change, and which take one back. The rules go by the ids and targets in a journal,
 // so they also cover the runs of older releases. Every other task that changes something must be listed as a repair in
-// test/simulated/left-changes.test.ts.
+// test/simulated/runs/left-changes.test.ts.
 
 import { type ClientQuota, showsLoadMarker } from '../../model/contents.ts'
 import type { LeftItem, LeftKind, TemporaryChange } from '../../model/left-changes.ts'

@@ -133,7 +133,7 @@ describe('the safety checks when data cannot be read', () => {
     },
   )
 
-  // only-ours, SAVED, PRODUCERS and still-stopped need the state of a restore. test/simulated/failover-guards.test.ts
+  // only-ours, SAVED, PRODUCERS and still-stopped need the state of a restore. test/simulated/failover/failover-guards.test.ts
   // tries those of a pair.
   it('all have a test case in this file, except the checks of restores and failovers', () => {
     const ofPairs = Object.keys(GUARDS).slice(Object.keys(GUARDS).indexOf('right-pair'))

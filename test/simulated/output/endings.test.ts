@@ -1,0 +1,265 @@
+// Every runbook, with every kind of ending: all views tell the same verdict.
+import { describe, expect, it } from 'vitest'
+import { toRunListJson } from '../../../src/cli/commands/runs/list.ts'
+import { createJunitReport } from '../../../src/cli/output/junit.ts'
+import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
+import { createGrantApprover } from '../../../src/engine/approval.ts'
+import type { RunEvent } from '../../../src/engine/events.ts'
+import type { RunDeps } from '../../../src/engine/interaction.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
+import { forEach, inspect, perform, type RunbookPart, type Step } from '../../../src/engine/step.ts'
+import { EXIT_CODES } from '../../../src/errors.ts'
+import { computeAchievedObjectives } from '../../../src/judgement/run-statistics.ts'
+import type { PageMessage } from '../../../src/model/escalation.ts'
+import { unknown } from '../../../src/model/known.ts'
+import { buildLossFinding } from '../../../src/model/loss.ts'
+import type { OwnStep } from '../../../src/model/own-steps.ts'
+import { shortfall } from '../../../src/model/verdict.ts'
+import { buildHandover } from '../../../src/report/handover.ts'
+import { readRunSummary, toPastRuns } from '../../../src/report/history.ts'
+import { buildIncidentReport } from '../../../src/report/report.ts'
+import { topicScenario } from '../../../src/scenarios/topic/index.ts'
+import { numbered, Shop } from '../data-recovery-setup.ts'
+import { RUNBOOK_CASES } from '../runbook-cases.ts'
+
+type Deps = RunDeps<unknown>
+type Cause = (deps: Deps) => Partial<Deps>
+
+const makeStep = (more: Partial<Pick<Step, 'resolve' | 'shortfalls' | 'loss' | 'lossWindow'>>): Step =>
+  inspect<unknown>({
+    ...{ id: 'added', title: 'Added', why: '', budget: { expected: 1, deadline: 1000 } },
+    resolve: async () => ({ target: null }),
+    summary: () => 'done',
+    ...more,
+  })
+
+const insert =
+  (at: number, part: RunbookPart): Cause =>
+  ({ scenario }) => ({
+    scenario: { ...scenario, steps: (options) => scenario.steps(options).toSpliced(at, 0, part) },
+  })
+const LAST = 99
+
+const hangUpAt =
+  (isDue: (event: RunEvent) => boolean): Cause =>
+  ({ events }) => {
+    const stop = new AbortController()
+    return {
+      interrupt: { signal: stop.signal, cause: () => 'SIGHUP' },
+      events: (event) => {
+        events(event)
+        if (isDue(event)) stop.abort()
+      },
+    }
+  }
+
+const fail = (): never => {
+  throw new Error('broken')
+}
+const unread = () => unknown('the log was not read', 'test')
+const lacking = () => [shortfall('records-lost', 'no backup has them', { records: 500 })]
+const withTinyRto: Cause = ({ scenario }) => ({
+  scenario: { ...scenario, objectives: { ...scenario.objectives, rto: 1 } },
+})
+/** The first changes of some runbooks are optional: a No to those does not end the run. */
+const decline: Cause = (deps) => {
+  const change = perform<null>({
+    ...{ id: 'added', title: 'Added', why: '', effect: 'change', guards: [], budget: { expected: 1, deadline: 1000 } },
+    resolve: async () => ({ target: null }),
+    preview: () => 'change something',
+    act: fail,
+    summary: fail,
+  })
+  return {
+    ...insert(1, change)(deps),
+    approver: { ask: async () => ({ approved: false, by: 'operator', answer: 'n' }) },
+  }
+}
+const NO_GRANTS = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, '')
+
+/** `word`: what own steps and pagers get. `headline`: of the screen. `summary`: of the report. */
+type Ending = readonly [name: string, exitCode: number, word: string, headline: RegExp, summary: RegExp, cause: Cause]
+
+const INCOMPLETE = ['incomplete', /^RECOVERED, but the restore is INCOMPLETE/, /incomplete/] as const
+const ENDINGS: readonly Ending[] = [
+  ['success', 0, 'recovered', /^RECOVERED and verified$/, /and verified/, () => ({})],
+  ['late', 9, 'recovered', /a target was missed/, /time target missed/, withTinyRto],
+  ['incomplete', 20, ...INCOMPLETE, insert(LAST, makeStep({ shortfalls: lacking }))],
+  [
+    'unknown loss',
+    9,
+    'unverified',
+    /cannot tell/,
+    /^Not verified/,
+    insert(
+      LAST,
+      makeStep({
+        loss: () => buildLossFinding('leaders', 'test', { doubts: ['the log was not read'] }),
+        lossWindow: unread,
+      }),
+    ),
+  ],
+  ['own step fails', 6, 'recovered', /^RECOVERED/, /step of your own is not done/, () => ({})],
+  ['declined', 3, 'declined', /^DECLINED/, /^Declined/, decline],
+  ['no grant', 4, 'refused', /^APPROVAL MISSING/, /^Refused/, () => ({ approver: NO_GRANTS })],
+  ['refused', 5, 'refused', /^REFUSED/, /^Refused/, insert(0, makeStep({ resolve: async () => ({ blocked: 'no' }) }))],
+  [
+    'unknown',
+    7,
+    'unknown',
+    /^UNKNOWN/,
+    /^Unknown/,
+    insert(0, makeStep({ resolve: async () => ({ unknown: 'unseen' }) })),
+  ],
+  ['failed', 1, 'failed', /^FAILED/, /^Failed/, insert(1, makeStep({ resolve: fail }))],
+  [
+    'bug',
+    1,
+    'failed',
+    /^FAILED/,
+    /^Failed/,
+    insert(1, forEach({ id: 'bug', title: '', items: fail, sample: () => [] })),
+  ],
+  ['early hang-up', 129, 'stopped', /^INTERRUPTED/, /^Stopped/, hangUpAt(({ type }) => type === 'step.started')],
+  [
+    'hang-up',
+    6,
+    'stopped',
+    /by SIGHUP$/,
+    /^Stopped/,
+    hangUpAt((event) => event.type === 'step.intent' && !['probe', 'notify'].includes(event.effect)),
+  ],
+]
+
+const makeOwnStep = (id: string, position: OwnStep['position'], when: OwnStep['when']): OwnStep => ({
+  ...{
+    id,
+    title: id,
+    why: '',
+    position,
+    anchor: 'run',
+    when,
+    effect: 'notify',
+    optional: false,
+    digest: '',
+    timeout: 5000,
+  },
+  action: { sentence: id, commands: [], prepare: () => ({ command: [id], cwd: '/', env: {} }) },
+})
+const OWN_STEPS = [
+  makeOwnStep('silence', 'before', 'success'),
+  ...(['success', 'failure', 'always'] as const).map((when) => makeOwnStep(when, 'after', when)),
+]
+
+/** Runs with own steps, and with a pager that each question wakes. */
+const runWatched = async (plain: Deps, cause: Cause, failingStep: string | null) => {
+  const [events, pages, told] = [[] as RunEvent[], [] as PageMessage[], {} as Record<string, string>]
+  const deps: Deps = {
+    ...plain,
+    events: (event) => {
+      plain.events(event)
+      events.push(event)
+    },
+    approver: { ask: (...asked) => plain.ports.clock.sleep(2).then(() => plain.approver.ask(...asked)) },
+    notifier: {
+      levels: [{ role: 'On call', contacts: [], at: 50, channels: ['pager'] }],
+      answerTimeout: 1,
+      keepsAlerts: () => false,
+      send: async (_, __, page) => void pages.push(page),
+    },
+    ownSteps: { steps: OWN_STEPS, answers: new Map() },
+    ownStepExecutor: {
+      check: () => {},
+      isRunning: () => false,
+      stop: async () => true,
+      execute: async (_, { step, outcome }) => {
+        told[step] = outcome
+        return { state: step === failingStep ? 'failed' : 'done', detail: '', output: '' }
+      },
+    },
+  }
+  const exit = await executeRun({ ...deps, ...cause(deps) }).then(
+    (result) => result.exit,
+    () => 'failed' as const,
+  )
+  return { exit, events, pages, told }
+}
+
+const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sentence, cause]: Ending) => {
+  const { exit, events, pages, told } = await runWatched(deps, cause, name === 'own step fails' ? 'always' : null)
+  const [started, event] = [
+    events.find((each) => each.type === 'run.started')!,
+    events.findLast((each) => each.type === 'run.finished')!,
+  ]
+  // Runs on a simulated platform can be neither resumed nor counted.
+  const stored = readRunSummary(deps.store, started.run)
+  const summary = { ...stored, started: { ...stored.started!, platform: 'process' as const } }
+  const listed = toRunListJson(summary)
+  expect([EXIT_CODES[exit].code, event.exitCode, listed.exitCode], event.why).toEqual([exitCode, exitCode, exitCode])
+
+  const screen = formatRunEnding(event, summary.started)
+  expect(screen[0]).toMatch(headline)
+  const withoutAdvice = (lines: readonly string[]) => lines.join('\n').split(/^(?:Note|Next): /m)[0]
+  expect(withoutAdvice(formatRunEnding(summary.finished!, summary.started))).toBe(withoutAdvice(screen))
+  if (screen.at(-1)?.includes('runs resume')) expect(listed.resumable).toBe(true)
+  if ([0, 9, 20].includes(exitCode)) expect(listed.resumable).toBe(false)
+
+  const junit = createJunitReport()
+  for (const each of events) junit.sink(each)
+  const failure = /name="run".*<failure message="(.*?)(&#10;|")/.exec(junit.text())?.[1]
+  if (exitCode === 0) expect(junit.text()).toContain('failures="0" errors="0"')
+  else expect(failure).toMatch(headline)
+
+  const request = { ...summary, unreadable: null }
+  const report = buildIncidentReport({ ...request, detected: null, earlier: null, next: null })
+  expect(report.summary).toMatch(sentence)
+  expect([report.verdict, listed.verdict]).toEqual([event.verdict, event.verdict])
+  const handover = buildHandover({
+    ...request,
+    at: event.at,
+    resumable: null,
+    now: '',
+    lock: null,
+    doNot: [],
+    follow: '',
+    report: '',
+    diagnose: '',
+  })
+  expect(listed.result).toContain(handover.result)
+
+  const isRecovered = word === 'recovered'
+  const achieved = computeAchievedObjectives(toPastRuns(summary), started.scenario, false)
+  expect(achieved.recovered).toBe(Number(isRecovered))
+  expect(pages.some((page) => page.cause === 'over')).toBe(isRecovered)
+  if (pages.length > 0) expect(pages.at(-1)?.outcome).toBe(word)
+  const due = isRecovered || exitCode === 9 ? 'success' : 'failure'
+  if (exitCode === 20 || Object.keys(told).length > 0) expect(told).toEqual({ silence: '', [due]: word, always: word })
+
+  const texts = [screen.join('\n'), junit.text(), listed.result, report.summary, JSON.stringify(handover)]
+  if (!isRecovered) expect(texts.join()).not.toMatch(/(recovered|restored) and verified|Loss: none/i)
+  if (exitCode !== 20) return
+  for (const text of texts) expect(text).toMatch(/at least 500 records/i)
+  expect(achieved.rpoRecords?.last).toBe(500)
+}
+
+/** The whole table takes minutes: without KDR_ENDINGS=all, only the shortest runbook has every ending. */
+const selectEndings = (id: string): readonly Ending[] =>
+  ENDINGS.filter(([name]) => process.env['KDR_ENDINGS'] === 'all' || id === 'offsets' || name === 'incomplete')
+
+describe.each(RUNBOOK_CASES)('the ways in which a $id run can end', ({ id, open }) => {
+  it.each(selectEndings(id))(
+    'reports the outcome "%s" consistently on the screen, in JUnit, reports and notifications, with exit code %i',
+    async (...ending) => expectAgreement(await (await open()).boot(), ending),
+  )
+})
+
+it('reports the recovery of a topic as incomplete if the topic had more records than its backup', async () => {
+  const shop = new Shop()
+  await shop.send(numbered('old', 300))
+  await shop.backUp()
+  await shop.send(numbered('new', 500))
+  await shop.saveSurvey()
+  await shop.break('delete-topic')
+  const { deps } = await shop.compose(topicScenario, {}, { mode: 'scripted' })
+  await expectAgreement(deps as Deps, ['', 20, ...INCOMPLETE, () => ({})])
+})

@@ -1,0 +1,141 @@
+// From any state, following `Next:` ends healthy or at a named repair by hand, within four commands, and passes the
+// judge of test/chaos. The states are those after every fault of the simulation: alone, in pairs, and with the second
+// one in the middle of a run.
+// Of the pairs, a test run plays every 40th. KDR_PAIRS=all plays all of them.
+import { describe, expect, it } from 'vitest'
+import type { RunEvent } from '../../../src/engine/events.ts'
+import { KdrError } from '../../../src/errors.ts'
+import { type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
+import { seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { type FollowedAdvice, followNext } from '../follow-next.ts'
+import { findEffectsWithoutIntent, openSimulation } from '../harness.ts'
+import type { Simulation, SimulationOptions } from '../simulation.ts'
+
+const PAIRS = process.env['KDR_PAIRS'] ?? '40'
+const EVERY_NTH = PAIRS === 'all' ? 1 : Number(PAIRS)
+
+const CLUSTERS: Readonly<Record<string, Partial<SimulationOptions>>> = {
+  ZooKeeper: { mode: 'zookeeper' },
+  KRaft: { mode: 'kraft' },
+}
+const SINGLE_FAULT_CLUSTERS: typeof CLUSTERS = {
+  ...CLUSTERS,
+  'combined nodes': { mode: 'kraft', combined: 3 },
+  StatefulSets: { mode: 'zookeeper', set: true },
+}
+
+const open = (options: Partial<SimulationOptions>): Simulation =>
+  openSimulation({ registries: 2, partitions: 3, ...options })
+
+const openWithRecords = async (options: Partial<SimulationOptions>): Promise<Simulation> => {
+  const simulation = open(options)
+  for (const partition of [0, 1, 2])
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from('first') }],
+      NO_ABORT,
+    )
+  return simulation
+}
+
+/** No diagnosis finds a deleted topic or a reset group. */
+const listFaults = (options: Partial<SimulationOptions>): readonly Fault[] =>
+  open(options).faults.supported.filter((fault) => getFaultRecipe(fault).hits !== 'data')
+
+/** false: this cluster cannot have the fault now. */
+const inject = (simulation: Simulation, fault: Fault, broker?: number): Promise<boolean> =>
+  simulation.faults.inject(fault, broker === undefined ? {} : { broker }, NO_ABORT).then(
+    () => true,
+    (error: unknown) => {
+      if (error instanceof KdrError) return false
+      throw error
+    },
+  )
+
+const describeProblems = (name: string, simulation: Simulation, { problems, story }: FollowedAdvice) => {
+  const all = [...problems, ...findEffectsWithoutIntent(simulation)]
+  return all.length === 0 ? [] : [[`${name}: ${all.join('; ')}`, ...story].join('\n    ')]
+}
+
+/** Moments of a run, by the event that begins them. */
+const MOMENTS: readonly ((event: RunEvent) => boolean)[] = [
+  ({ type }) => type === 'step.acted',
+  (event) => event.type === 'step.started' && event.step === 'verify-recovery',
+  (event) => event.type === 'step.started' && event.step === 'canary',
+]
+
+describe.each(Object.entries(SINGLE_FAULT_CLUSTERS))(
+  'running the commands that kdr advises after "Next:" on %s',
+  (_, options) => {
+    it('leads to a healthy cluster or to a manual repair after every single fault', async () => {
+      const found: string[] = []
+      const ends = new Set<string>()
+      for (const fault of listFaults(options)) {
+        const simulation = await openWithRecords(options)
+        if (!(await inject(simulation, fault))) continue
+        const followed = await followNext(simulation)
+        ends.add(followed.end)
+        found.push(...describeProblems(fault, simulation, followed))
+      }
+      expect(found.join('\n')).toBe('')
+      expect([...ends].sort()).toEqual(['by hand', 'healthy'])
+    })
+  },
+)
+
+const followWithSecondFault = async (simulation: Simulation, second: Fault, moment: number) => {
+  let injected: Promise<boolean> | undefined
+  const followed = await followNext(simulation, (event) => {
+    if (MOMENTS[moment]?.(event)) injected ??= inject(simulation, second, 2)
+  })
+  return {
+    isInjected: await injected,
+    problems: describeProblems(`${second} at moment ${moment}`, simulation, followed),
+  }
+}
+
+it.each([
+  ['zookeeper', 'damage-broker-files', 'lose-zookeeper', 0],
+  ['zookeeper', 'leave-throttle', 'stall-controller', 0],
+  ['zookeeper', 'damage-leader-copy', 'hang-broker', 0],
+  ['kraft', 'damage-leader-copy', 'fill-disk', 0],
+  ['kraft', 'isr-apart', 'exhaust-files', 0],
+  ['kraft', 'stop-registry', 'stop-controllers', 0],
+  ['kraft', 'kill-controller', 'stop-controllers', 1],
+  ['kraft', 'kill-controller', 'reformat-controllers', 1],
+] as const)(
+  'leads to a healthy cluster or to a manual repair on a %s cluster if the recovery from the fault %s is interrupted by the second fault %s',
+  async (mode, first, second, moment) => {
+    const simulation = await openWithRecords({ mode })
+    await inject(simulation, first)
+    expect(await followWithSecondFault(simulation, second, moment)).toEqual({ isInjected: true, problems: [] })
+  },
+)
+
+describe.each(Object.entries(CLUSTERS))(
+  'running the commands that kdr advises after "Next:", after two faults on %s',
+  (_, options) => {
+    const faults = listFaults(options)
+
+    it.each(faults.map((fault, at) => [fault, at] as const))(
+      'leads to a healthy cluster or to a manual repair after %s and a second fault',
+      async (first, row) => {
+        const found: string[] = []
+        for (const [column, second] of faults.entries()) {
+          const isDrawn = (shift: number) => (row * 7 + column + shift) % EVERY_NTH === 0
+          const before = isDrawn(0) ? await openWithRecords(options) : null
+          if (before !== null && (await inject(before, first))) {
+            await before.clock.sleep(seconds(15))
+            if (await inject(before, second))
+              found.push(...describeProblems(`then ${second}`, before, await followNext(before)))
+          }
+          const during = isDrawn(11) ? await openWithRecords(options) : null
+          if (during === null || !(await inject(during, first))) continue
+          found.push(...(await followWithSecondFault(during, second, (row + column) % MOMENTS.length)).problems)
+        }
+        expect(found.join('\n')).toBe('')
+      },
+    )
+  },
+)

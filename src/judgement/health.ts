@@ -291,7 +291,7 @@ const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   if (view.kind === 'zookeeper' && view.stalled !== undefined)
     return withSource(coordination.by, failCheck(view.stalled.because))
   if (!hasFacts(survey, 'brokers')) return withSource(survey.brokers.by, unknownCheck('the brokers'))
-  const doubt = findMetadataDoubt(survey) ?? findControllerDoubt(survey)
+  const doubt = findMetadataDoubt(survey)?.because ?? findControllerDoubt(survey)
   if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
 
   const { length: servingCount } = listServingBrokers(survey)

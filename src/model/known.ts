@@ -20,6 +20,7 @@ export type UnknownCode =
   | 'no-setting'
   | 'no-topic'
   | 'not-asked'
+  | 'not-configured'
   | 'not-mounted'
   | 'not-offered'
   | 'refused'

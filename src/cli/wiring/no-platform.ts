@@ -7,7 +7,7 @@ import { KdrError } from '../../errors.ts'
 import { advise, asNext, formatKdrCommand, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
-import { known, unknown } from '../../model/known.ts'
+import { known, type UnknownValue } from '../../model/known.ts'
 import { type ClusterNode, toKafkaIdentity } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
@@ -47,11 +47,13 @@ const buildManualCommands = (bootstrap: readonly string[]): PlatformCommands => 
   }
 }
 
-const NOT_CONFIGURED = unknown(
-  'the platform is not configured',
-  'configuration',
-  'set platform in the configuration, next to kafka.bootstrap',
-)
+const NOT_CONFIGURED: UnknownValue = {
+  known: false,
+  why: 'the platform is not configured',
+  by: 'configuration',
+  hint: 'set platform in the configuration, next to kafka.bootstrap',
+  code: 'not-configured',
+}
 
 /**
  * Builds the node of a broker from Kafka's metadata, named by its address. The address is null if topics name the

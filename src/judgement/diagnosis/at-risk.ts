@@ -4,7 +4,7 @@
 // does not run or that kdr has left paused.
 
 import { unique } from '../../collections.ts'
-import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
+import { advise, asNext, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { COORDINATOR_TOPICS } from '../../model/client-view.ts'
@@ -38,6 +38,7 @@ import {
   type RuleResult,
   refusesWrites,
   ruleExcluded,
+  ruleInDoubt,
   ruleMatches,
   ruleUnknown,
 } from './rules.ts'
@@ -342,7 +343,10 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   const [unclear] = listHangingTransactions(transactions.value)
   if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
   const why = 'no coordinator reports it, or kdr may not DESCRIBE its transactional id'
-  return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
+  return ruleInDoubt(
+    `whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`,
+    advise`let kdr DESCRIBE all transactional ids, then run ${kdrNext('diagnose')} again`,
+  )
 }
 
 /**

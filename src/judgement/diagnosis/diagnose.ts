@@ -37,6 +37,7 @@ import { findQuorumRepair } from '../quorum/repairs.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { describeNodeCauses } from './causes.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
+import { explainMissingSetting } from './missing-settings.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import {
@@ -170,7 +171,12 @@ const createRuleMatcher =
           answer.because,
           listOpenQuestions(evaluated, survey),
         )
-        return explainDenial({ ...unknownDiagnosis, instead: answer.advice ?? unknownDiagnosis.instead }, survey)
+        const advised = {
+          ...unknownDiagnosis,
+          doNot: [...(answer.doNot ?? []).map(({ text }) => text), ...unknownDiagnosis.doNot],
+          instead: answer.advice ?? unknownDiagnosis.instead,
+        }
+        return explainDenial(explainMissingSetting(advised, facts), survey)
       }
       counterEvidence.push(...answer.evidence)
       // A lost quorum also hides whether a migration runs. So that doubt counts only once the quorum is not the

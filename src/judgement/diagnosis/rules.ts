@@ -196,6 +196,12 @@ export const ruleExcluded = (verdict: Verdict, because: string, source: ValueSou
 })
 export const ruleUnknown = (because: Message): RuleResult => ({ holds: null, because, evidence: [], brokers: [] })
 
+/**
+ * The answer of a rule that has read its facts, and still cannot decide. No check of kdr's access would settle such a
+ * doubt, so it needs advice of its own.
+ */
+export const ruleInDoubt = (because: Message, advice: Message): RuleResult => ({ ...ruleUnknown(because), advice })
+
 /** The answer of a rule that leaves the case to another rule. It neither holds nor gives evidence. */
 export const RULE_NOT_APPLICABLE: RuleResult = { holds: false, because: '', evidence: [], brokers: [] }
 

@@ -3,8 +3,16 @@
 
 import { compact, groupBy } from '../../collections.ts'
 import { adviseLogin } from '../../model/acl-advice.ts'
-import { advise, adviseDoctor, adviseLongerTimeout, kdr, type Message, spellCommands } from '../../model/advice.ts'
-import { isKnownTrue, isUnknownBecause } from '../../model/known.ts'
+import {
+  advise,
+  adviseDoctor,
+  adviseLongerTimeout,
+  kdr,
+  kdrNext,
+  type Message,
+  spellCommands,
+} from '../../model/advice.ts'
+import { isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
@@ -73,9 +81,41 @@ export const buildUnknownDiagnosis = (
   instead,
 })
 
+/** Advises on a state that kdr has read without a failure, and that may be passing. */
+export const adviseSecondLook = (): Message =>
+  advise`the cluster may be changing: wait a minute, then run ${kdrNext('diagnose')} again`
+
+const isFailedRead = (reading: Known<unknown>): boolean => !reading.known && reading.code !== 'not-asked'
+
+const hasUnreachedBroker = ({ brokers }: Survey): boolean =>
+  brokers.known && brokers.value.some(({ reachable }) => !isKnownTrue(reachable))
+
+/** Lists the readings inside the nodes, the quorum, the topics and Connect on which a rule of the diagnosis rests. */
+const listFurtherReadings = ({
+  members: nodes,
+  coordination,
+  partitions,
+  connect,
+  tiered,
+}: Survey): readonly Known<unknown>[] => {
+  const view = valueForDisplay(coordination, null)
+  return compact<Known<unknown>>([
+    ...valueForDisplay(nodes, []).flatMap(({ id, state, volumes, roles }) => [
+      state,
+      ...(roles.includes('broker') ? [id, ...volumes.map((volume) => volume.state)] : []),
+    ]),
+    view?.quorum,
+    view?.kind === 'kraft' && view.voters,
+    ...(view?.kind === 'zookeeper' ? [view.clusterId, view.migrating, ...view.servers.map(({ mode }) => mode)] : []),
+    ...(partitions.known ? partitions.value.topics.map(({ minIsr }) => minIsr) : []),
+    ...(valueForDisplay(connect, null) ?? []).map(({ connectors }) => connectors),
+    tiered,
+  ])
+}
+
 /**
  * Advises how to make the missing information readable. This is the hint of the first reading that has failed. Without
- * such a hint, it advises a longer timeout or `kdr doctor`.
+ * such a hint, it advises a longer timeout, or `kdr doctor` if a read has failed.
  */
 const findAccessHint = (survey: Survey): Message => {
   const {
@@ -121,7 +161,10 @@ const findAccessHint = (survey: Survey): Message => {
 
   const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
   const needsTime = mayBeElecting(survey) || readings.some((each) => isUnknownBecause(each, 'timeout'))
-  return hint ?? (needsTime ? adviseLongerTimeout() : adviseDoctor())
+  if (hint !== undefined || needsTime) return hint ?? adviseLongerTimeout()
+  return [...readings, ...listFurtherReadings(survey)].some(isFailedRead) || hasUnreachedBroker(survey)
+    ? adviseDoctor()
+    : adviseSecondLook()
 }
 
 /** Returns why kdr cannot judge anything, or null if it can. */

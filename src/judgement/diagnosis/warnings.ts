@@ -174,6 +174,10 @@ export const NO_NEW_TOPICS: DiagnosisWarning = {
   text: 'do not create topics again before the backup is chosen and checked',
 }
 
+export const NO_RECREATED_TOPICS: DiagnosisWarning = {
+  text: 'do not create the topics again: they would get new ids, and the brokers could delete the old records',
+}
+
 // Warnings about services that use Kafka.
 
 export const KEEP_REGISTRY_RUNNING: DiagnosisWarning = {

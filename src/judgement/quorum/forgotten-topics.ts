@@ -52,6 +52,6 @@ export const findOrphanedFolders = (now: Survey): string | null => {
   if (!isShared || topics.length * 2 < served.length) return null
   return (
     `the brokers' disks have folders of ${joinTruncated(topics, 3)} that the metadata does not know, ` +
-    `such as ${orphansPerBroker[0]?.[0]}. If these topics were deleted or restored, move such folders out of the log directories`
+    `such as ${orphansPerBroker[0]?.[0]}`
   )
 }

@@ -22,6 +22,7 @@ import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 import { findOrphanedFolders } from './forgotten-topics.ts'
+import { adviseOnDetachedBrokers, adviseOnForgetfulControllers, adviseOnForgetfulZooKeeper } from './metadata-doubts.ts'
 
 /** Brokers that are registered and answer. */
 export const listServingBrokers = ({ brokers }: SurveyWith<'brokers'>): readonly number[] =>
@@ -87,17 +88,33 @@ const findLostTopicsProof = (now: SurveyWith<'members' | 'brokers'>): string | n
   return exit !== undefined && hasNoTopic(now) ? `there is no topic, but ${exit}` : null
 }
 
+interface MetadataDoubt {
+  readonly because: string
+  readonly advice: Message
+  /** Whether the brokers' disks have topics that the quorum does not know. */
+  readonly mayLackTopics: boolean
+}
+
 /**
  * Returns a reason to doubt that the quorum knows its cluster although it has a leader, or null if there is none.
  * Controllers on new disks are formatted with the old cluster id and elect a leader, so neither the id nor a majority
  * proves it. The brokers then have the last copies of the metadata, and a broker that starts gives its copy up.
  */
-export const findMetadataDoubt = (now: SurveyWith<'brokers'>): string | null => {
+export const findMetadataDoubt = (now: SurveyWith<'brokers'>): MetadataDoubt | null => {
   const detached = listDetachedBrokers(now)
   if (detached.length > 0)
-    return `whether the controllers know ${nameBrokers(detached)}: it serves, but does not fetch from their leader`
+    return {
+      because: `whether the controllers know ${nameBrokers(detached)}: it serves, but does not fetch from their leader`,
+      advice: adviseOnDetachedBrokers(),
+      mayLackTopics: false,
+    }
   const trace = (hasFacts(now, 'members') ? findLostTopicsSign(now) : null) ?? findOrphanedFolders(now)
-  return trace === null ? null : `whether the quorum has lost the metadata of this cluster: ${trace}`
+  if (trace === null) return null
+  return {
+    because: `whether the quorum has lost the metadata of this cluster: ${trace}`,
+    advice: usesKraft(now) ? adviseOnForgetfulControllers() : adviseOnForgetfulZooKeeper(),
+    mayLackTopics: true,
+  }
 }
 
 /** Returns the proof that the quorum has a leader but not the metadata of this cluster, or null if kdr has none. */

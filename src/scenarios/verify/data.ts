@@ -38,7 +38,9 @@ export const checkData = async (
       id: 'orphaned-folders',
       title: 'The metadata knows the topics on the disks',
       source: now.members.by,
-      ...unknownCheck(orphans),
+      ...unknownCheck(
+        `${orphans}. If these topics were deleted or restored, move such folders out of the log directories`,
+      ),
     },
     inMemory.length > 0 && {
       id: 'registry-memory',

@@ -13,9 +13,11 @@ import {
   RULE_NOT_APPLICABLE,
   type RuleResult,
   ruleExcluded,
+  ruleInDoubt,
   ruleMatches,
   ruleUnknown,
 } from '../../judgement/diagnosis/rules.ts'
+import { adviseSecondLook } from '../../judgement/diagnosis/unknown.ts'
 import {
   DISTRUST_METADATA,
   KEEP_BROKERS_RUNNING,
@@ -24,6 +26,7 @@ import {
   NO_AUTOMATIC_RESTART,
   NO_BROKER_START,
   NO_EMPTY_QUORUM,
+  NO_RECREATED_TOPICS,
   NO_STOP_WITHOUT_CONTROLLER,
 } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
@@ -37,6 +40,7 @@ import {
   listServingBrokers,
   usesKraft,
 } from '../../judgement/quorum/identity.ts'
+import { adviseOnDetachedBrokers } from '../../judgement/quorum/metadata-doubts.ts'
 import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
@@ -148,7 +152,7 @@ const metadataLostRule: DiagnosisRule = {
     const whyUnproven = findUnfollowedQuorum(survey)
     return whyUnproven === null
       ? RULE_NOT_APPLICABLE
-      : ruleUnknown(`whether the controllers know this cluster: ${whyUnproven}`)
+      : ruleInDoubt(`whether the controllers know this cluster: ${whyUnproven}`, adviseOnDetachedBrokers())
   },
 }
 
@@ -163,8 +167,9 @@ const brokerDetachedRule: DiagnosisRule = {
   doNot: [],
   evaluate: ({ survey }) => {
     if (!hasFacts(survey, 'brokers')) return ruleUnknown('whether the quorum knows every broker')
-    const whyUnproven = findMetadataDoubt(survey)
-    if (whyUnproven !== null) return ruleUnknown(whyUnproven)
+    const doubt = findMetadataDoubt(survey)
+    if (doubt !== null)
+      return { ...ruleInDoubt(doubt.because, doubt.advice), doNot: doubt.mayLackTopics ? [NO_RECREATED_TOPICS] : [] }
 
     const { length: servingCount } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
@@ -345,7 +350,10 @@ const diagnoseControllers = ({ survey, status, nodesWithoutId }: DiagnosisFacts,
   }
   const undecided = voters.filter(({ active }) => active === null)
   if (undecided.length > 0)
-    return ruleUnknown(`whether voter ${joinTruncatedIds(undecided)} takes part: the leader was elected a moment ago`)
+    return ruleInDoubt(
+      `whether voter ${joinTruncatedIds(undecided)} takes part: the leader was elected a moment ago`,
+      adviseSecondLook(),
+    )
   return ruleExcluded('at-risk', `every voter takes part (${view.voters.value.length} in all)`, view.voters.by)
 }
 

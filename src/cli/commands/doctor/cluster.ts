@@ -9,6 +9,7 @@ import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
 import { errorMessage } from '../../../errors.ts'
 import { getBrokerStatus, listExpiredCertificates } from '../../../judgement/brokers/status.ts'
+import { adviseOnZooKeeperAddress, lacksZooKeeperAddress } from '../../../judgement/diagnosis/missing-settings.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { findClusterMismatch, findUnfollowedQuorum } from '../../../judgement/quorum/identity.ts'
 import { findUnknownRoles } from '../../../judgement/unknown-roles.ts'
@@ -216,7 +217,9 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   if (isQuorumHidden(survey))
     return defineDoctorCheck('quorum', 'Metadata quorum', 'optional').skip('this service does not show it')
 
-  const serversFix = 'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers'
+  const serversFix = lacksZooKeeperAddress(survey)
+    ? adviseOnZooKeeperAddress(survey)
+    : 'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers'
   if (!coordination.known)
     return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
 
@@ -241,12 +244,16 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   return check.pass(toEvidence(nodes.length, 'node'), 'has quorum', fix)
 }
 
-const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
+/** Advises another login only if Kafka hides topics or refuses a request. Without an authorizer it does neither. */
+export const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
   const check = defineDoctorCheck('permission', 'Permission to see every topic', 'required')
   const fix =
     'give kdr a login that has DESCRIBE on all topics and on the cluster: ' +
     'kdr could not protect the last replica of a hidden topic'
-  if (!partitions.known) return check.unknown(partitions.why, fix)
+  if (!partitions.known) {
+    const lacksPermission = partitions.code === 'hidden-topics' || partitions.code === 'refused'
+    return check.unknown(partitions.why, lacksPermission ? fix : 'mend the checks of the brokers and the quorum first')
+  }
   const { topics, size } = partitions.value
   return check.pass(
     toEvidence(1, 'list of topics'),

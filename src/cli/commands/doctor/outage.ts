@@ -82,7 +82,7 @@ const checkDiskPods = async (context: OutageContext): Promise<DoctorFinding | nu
 
 const checkDiskReading = async (context: OutageContext): Promise<DoctorFinding> => {
   const name = listNodesWithRole(context.survey, 'broker').find(({ state }) => isKnownAs(state, 'running'))?.name
-  if (name === undefined) return DISK.skip('kdr sees no running broker')
+  if (name === undefined) return DISK.skip('kdr sees no node on which a broker runs')
   const read = async (limit: AbortSignal): Promise<void> => {
     const unread = (await context.ports.platform.replicas(name, limit)).filter((each) => each.unread !== undefined)
     const [first] = unread

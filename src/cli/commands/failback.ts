@@ -1,9 +1,9 @@
 // kdr failback [pair]: moves the clients back from the standby cluster to the primary, after a failover. The command
 // also recovers the stranded records.
 import type { ExitName } from '../../errors.ts'
+import { runPairMove } from '../../operations/move/prepare.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
-import { runPairMove } from '../run/pair.ts'
 import { selectPair } from '../wiring/pair.ts'
 
 export const spec = defineCommand({

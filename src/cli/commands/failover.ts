@@ -1,9 +1,9 @@
 // kdr failover [pair]: moves the clients from a primary cluster to its standby, either because the primary is lost or
 // as a planned switch. To "fence" the primary means to block writes to it.
 import { type ExitName, usageError } from '../../errors.ts'
+import { runPairMove } from '../../operations/move/prepare.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
-import { runPairMove } from '../run/pair.ts'
 import { selectPair } from '../wiring/pair.ts'
 
 export const spec = defineCommand({

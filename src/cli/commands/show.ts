@@ -11,6 +11,8 @@ import { valueForDisplay } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand } from '../../model/survey.ts'
+import { withPairRun } from '../../operations/move/prepare.ts'
+import type { World } from '../../operations/world.ts'
 import type { PairSide } from '../../ports/pair.ts'
 import { ANY_SITE, buildPlainKafkaCommand, describeSite, type PageSite } from '../../scenarios/by-hand/site.ts'
 import { kdrLine } from '../../scenarios/by-hand/text.ts'
@@ -22,7 +24,6 @@ import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.t
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
 import { openOwnSteps, openOwnStepsOffline } from '../run/own-steps.ts'
-import { withPairRun } from '../run/pair.ts'
 import {
   buildScenarioOptions,
   resolveScenario,
@@ -33,7 +34,6 @@ import {
 import { noPlatformError } from '../wiring/no-platform.ts'
 import { openPair, selectPair } from '../wiring/pair.ts'
 import { surveyAllAspects, withWorld } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
 import { renderRunbookPage } from './show-page.ts'
 
 export const spec = defineCommand({

@@ -2,9 +2,9 @@
 // starts goes through this file.
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
+import { requireJobPermissions } from '../../operations/permissions.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { requireJobPermissions } from '../run/permissions.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { locatePlatform } from '../wiring/location.ts'
 import { abortAfter } from '../wiring/timeouts.ts'

@@ -5,11 +5,11 @@ import type { StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, known } from '../../model/known.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import type { World } from '../../operations/world.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { findBackupStore } from '../wiring/backup-store.ts'
-import type { World } from '../wiring/world-type.ts'
 
 const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
 

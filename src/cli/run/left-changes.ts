@@ -12,6 +12,7 @@ import type { DescribedChange, TemporaryChange } from '../../model/left-changes.
 import { isSameCluster } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { World } from '../../operations/world.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/history.ts'
 import type { SurveyTaker } from '../../survey/observe.ts'
@@ -19,7 +20,6 @@ import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { type Millis, parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
-import type { World } from '../wiring/world-type.ts'
 import { readIncidentSources } from './incident.ts'
 
 /** Reads the temporary changes of these runs, which are ordered newest first. What a finished run leaves is meant. */

@@ -3,6 +3,7 @@
 // is the coordinator.
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
+import type { World } from '../../operations/world.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { formatInstant, type Millis, minutes } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
@@ -10,7 +11,6 @@ import type { Invocation } from '../invocation.ts'
 import { CoordinatorLock } from '../jobs/follow-job.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
 import { loadLocalProcesses } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
 import type { RunSession } from './session.ts'
 
 /**

@@ -13,10 +13,10 @@ import { isManagedService } from '../../model/capabilities.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, toUnknownCode } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { World } from '../../operations/world.ts'
 import type { AclOperations } from '../../ports/kafka-backup.ts'
 import type { Invocation } from '../invocation.ts'
 import { withWorld } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
 
 const requireOperations = (operations: Known<AclOperations> | undefined): AclOperations => {
   if (operations?.known === true) return operations.value

@@ -23,6 +23,7 @@ import { advise, kdr } from '../../model/advice.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
+import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -35,7 +36,6 @@ import { type ChosenStore, withoutOutageWait, withStore } from '../wiring/backup
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { findPairOfCluster } from '../wiring/pair.ts'
 import { openLocalState } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
 import { openRunHistory } from './team-history.ts'
 
 interface NoteTarget {

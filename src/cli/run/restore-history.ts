@@ -1,7 +1,8 @@
 // Opens the journals in which a restore looks for earlier ones, where no run has begun yet or none will.
+
+import type { World } from '../../operations/world.ts'
 import type { JournalSource } from '../../ports/run-store.ts'
 import type { Invocation } from '../invocation.ts'
-import type { World } from '../wiring/world-type.ts'
 import { findTeamOfRun } from './team-deps.ts'
 import { openRunHistory } from './team-history.ts'
 

@@ -13,11 +13,11 @@ import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { advise, formatKdrCommand, kdr } from '../../model/advice.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
+import type { World } from '../../operations/world.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../scenarios/scenario.ts'
 import { RESTORE_FLAG_NAMES } from '../commands/backup/restore/flags.ts'
 import { adviseOnNamespace, toFlagName } from '../flags.ts'
-import type { World } from '../wiring/world-type.ts'
 
 /**
  * Finds a scenario by its id or alias. Throws `scenario-not-found` with a suggestion if there is none. A failover or

@@ -12,6 +12,10 @@ import type { Runbook } from '../../engine/step.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import { advise } from '../../model/advice.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
+import { listAccessWarnings, requireRecoveryPermissions } from '../../operations/permissions.ts'
+import { createBaselineCapture } from '../../operations/saved-survey.ts'
+import { findWaitingRestore } from '../../operations/waiting-restore.ts'
+import type { World } from '../../operations/world.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { listPastRtoSeconds } from '../../report/history.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
@@ -38,7 +42,6 @@ import {
   openLocalState,
   openRunNotifier,
 } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
 import {
   type ApprovalInvocation,
   canAskOperator,
@@ -53,10 +56,7 @@ import {
 import { diagnoseWithStore } from './evidence.ts'
 import { readIncidentSources } from './incident.ts'
 import { openOwnSteps } from './own-steps.ts'
-import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
-import { createBaselineCapture } from './saved-survey.ts'
 import { buildTeamDeps, type ResumedRun } from './team-deps.ts'
-import { findWaitingRestore } from './waiting-restore.ts'
 
 /**
  * The timeout for the permission checks before a run, so that a silent API server does not keep the operator waiting.

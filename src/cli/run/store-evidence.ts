@@ -8,12 +8,12 @@ import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseBackupStore, loadDecryptionKeys, openBackupStore, withoutOutageWait } from '../wiring/backup-store.ts'
-import type { World } from '../wiring/world-type.ts'
 import { compareTopics } from './resets.ts'
 
 const SOURCE = 'backup store'

@@ -32,6 +32,7 @@ import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
 import { KDR_CLIENT_ID } from '../../model/quotas.ts'
+import type { World } from '../../operations/world.ts'
 import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
@@ -68,7 +69,6 @@ import {
 import { loadSavedNodes, openSavedWorkloads } from './saved-nodes.ts'
 import { withSighting } from './sightings.ts'
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
-import type { World } from './world-type.ts'
 
 /**
  * Hides stopped MirrorMaker services from the list of nodes. Between a primary and its standby, the mirror in one

@@ -9,12 +9,12 @@ import type { NamespacePairOptions } from '../../lab/kubernetes/standby.ts'
 import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
 import { KAFKA_RELEASES } from '../../lab/versions.ts'
 import type { LabVersion } from '../../model/lab.ts'
+import type { World } from '../../operations/world.ts'
 import type { FaultInjector } from '../../ports/faults.ts'
 import type { Instant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildLabSettings, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { getDefaultSurveyTimeout } from './timeouts.ts'
-import type { World } from './world-type.ts'
 
 /** Returns the image of the pod's first container, which is the Kafka image that the cluster runs. */
 export const readPodImage = async (settings: KubernetesSettings, pod: string, signal: AbortSignal): Promise<string> => {

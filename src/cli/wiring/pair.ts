@@ -8,6 +8,7 @@ import { formatDidYouMean } from '../../config/suggest.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
+import type { World } from '../../operations/world.ts'
 import type { PairPorts, PairSide } from '../../ports/pair.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import type { Invocation } from '../invocation.ts'
@@ -15,7 +16,6 @@ import { chooseNamedCluster, type LabLookup, loadCommandConfig, withClusterName 
 import { applyContext } from './location.ts'
 import { computeRequestTimeout } from './timeouts.ts'
 import { openLabLookup } from './world.ts'
-import type { World } from './world-type.ts'
 
 /** Lists the pairs of the configuration, then those of labs. */
 export const listPairs = async (invocation: Invocation): Promise<readonly PairSettings[]> => {

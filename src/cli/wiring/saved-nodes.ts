@@ -4,13 +4,13 @@ import { systemClock } from '../../adapters/system/clock.ts'
 import { readSavedNodes, writeSavedNodes } from '../../backup/saved-nodes.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import type { SavedNode } from '../../model/node.ts'
+import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { findBackupStore, openBackupStore, withoutOutageWait } from './backup-store.ts'
-import type { World } from './world-type.ts'
 
 /** Reads the saved nodes of a compose project or namespace. Returns an empty list if no backup store is named. */
 export const loadSavedNodes = async (

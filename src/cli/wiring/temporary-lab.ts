@@ -5,6 +5,7 @@ import { readFreeBytes } from '../../adapters/system/state-folder.ts'
 import { requireJava } from '../../lab/kafka-runtime.ts'
 import { getTemporaryLabFolder, removeAbandonedLabs, withTemporaryLab } from '../../lab/temporary-lab.ts'
 import type { LabVersion } from '../../model/lab.ts'
+import type { World } from '../../operations/world.ts'
 import type { WritePorts } from '../../ports/world.ts'
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -12,7 +13,6 @@ import { buildLabSettings } from './cluster-names.ts'
 import { composeWorld } from './compose-world.ts'
 import { getLabPaths } from './labs.ts'
 import { type LocalState, openLocalState } from './world.ts'
-import type { World } from './world-type.ts'
 
 /** The timeout for reading the lab's state. It is long, because a single broker takes the whole load of the drill. */
 const SURVEY_TIMEOUT_MS = minutes(1)

@@ -9,6 +9,7 @@ import { type EscalationSettings, resolveEscalation } from '../../config/resolve
 import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import type { World } from '../../operations/world.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { RunStore, StateFiles } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/services.ts'
@@ -20,7 +21,6 @@ import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup }
 import { applyContext } from './location.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
-import type { World } from './world-type.ts'
 
 /**
  * Takes a survey with all its standard parts. Do not pass a signal with a deadline: the survey has its own, and an

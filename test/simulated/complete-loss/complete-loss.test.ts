@@ -1,13 +1,13 @@
 // Everything is lost, disks included: the cluster is built again, has its data, and its applications run.
 
 import { describe, expect, it } from 'vitest'
-import { isClusterDataLost } from '../../../src/cli/commands/recover/rebuild-options.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { formatQuorumCommand } from '../../../src/judgement/quorum/identity.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../src/model/survey.ts'
+import { isClusterDataLost } from '../../../src/operations/recover/rebuild-options.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { sampleUnknownVariants } from '../../helpers/repetitions.ts'

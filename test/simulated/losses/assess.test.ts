@@ -2,10 +2,10 @@
 import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
 import { manifestToSavedSurvey, parseSavedSurvey } from '../../../src/backup/saved-surveys.ts'
-import { createBaselineCapture } from '../../../src/cli/run/saved-survey.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { AssessBaseline } from '../../../src/judgement/loss/partition.ts'
 import type { SavedSurvey } from '../../../src/model/saved-survey.ts'
+import { createBaselineCapture } from '../../../src/operations/saved-survey.ts'
 import { listRunSummaries } from '../../../src/report/history.ts'
 import {
   findLatestRecoveryRuns,

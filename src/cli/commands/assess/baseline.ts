@@ -10,6 +10,7 @@ import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
 import { kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { SAVED_SURVEY_FILE, type SavedSurvey } from '../../../model/saved-survey.ts'
+import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
 import {
   type BaselineCutoff,
   type BaselineQuery,
@@ -24,7 +25,6 @@ import { type Instant, parseInstant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
-import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import {
   chooseBackupStore,
   findBackupStore,

@@ -17,6 +17,7 @@ import { addSelection } from '../../../model/kdr-command.ts'
 import { valueForDisplay } from '../../../model/known.ts'
 import { formatLeftChange } from '../../../model/left-changes.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
+import type { World } from '../../../operations/world.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { readClientView } from '../../../survey/client-view.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
@@ -28,7 +29,6 @@ import { diagnoseWithStore, surveyForDiagnosis } from '../../run/evidence.ts'
 import { type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import { listDetachedVolumes } from './detached-volumes.ts'
 import { listIdentifiedNodes } from './nodes.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
@@ -240,7 +240,7 @@ export const diagnoseOnce = async (
   const unreadRuns = history.views.flatMap(({ problem }) =>
     problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
-  const { withAbandonedRestore } = await import('../../run/waiting-restore.ts')
+  const { withAbandonedRestore } = await import('../../../operations/waiting-restore.ts')
   const withUnreadRuns = {
     ...withAbandonedRestore(ofServers, history.store, survey),
     notSeen: [...ofServers.notSeen, ...unreadRuns],

@@ -13,6 +13,7 @@ import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } fr
 import { listLeftItems } from '../../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
 import { type Diagnosis, needsServerRepair, type Survey } from '../../../model/survey.ts'
+import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../../../operations/waiting-restore.ts'
 import type { RunLock, RunStore } from '../../../ports/run-store.ts'
 import { isResumable, listRecentRuns, type RunSummary, readRunSummary } from '../../../report/history.ts'
 import {
@@ -24,7 +25,6 @@ import {
 } from '../../../report/journal-summary.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Instant, parseInstant } from '../../../units.ts'
-import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../../run/waiting-restore.ts'
 
 /** The state of the cluster's lock: its holder, null if it is free, or `unreadable` if kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'

@@ -5,6 +5,8 @@ import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/ch
 import { hasCode, KdrError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { Known } from '../../../model/known.ts'
+import { listOwnBrokerAddresses } from '../../../operations/recover/choose-backup.ts'
+import type { World } from '../../../operations/world.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -15,8 +17,6 @@ import {
   withoutOutageWait,
   withStore,
 } from '../../wiring/backup-store.ts'
-import type { World } from '../../wiring/world-type.ts'
-import { listOwnBrokerAddresses } from '../recover/choose-backup.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'optional')

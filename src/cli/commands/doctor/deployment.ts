@@ -9,9 +9,9 @@ import { joinAdvice, uniqueMessages } from '../../../model/advice.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import { describeLeftOut, isNamedBy, isSwitchedOffInPattern } from '../../../model/rebuild.ts'
 import type { Survey } from '../../../model/survey.ts'
+import type { World } from '../../../operations/world.ts'
 import type { RebuildReader } from '../../../ports/platform.ts'
 import { minutes, plural } from '../../../units.ts'
-import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')

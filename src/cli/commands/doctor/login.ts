@@ -4,9 +4,9 @@
 import { listMissingPermissions, renderRole } from '../../../judgement/kubernetes.ts'
 import { REBUILD_LOGIN_FIX, type RebuildLoginVerdict } from '../../../judgement/rebuild-login.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { formatMissingPermissions } from '../../../operations/permissions.ts'
 import type { PlatformReader } from '../../../ports/platform.ts'
 import { formatKubectl } from '../../../ports/platform.ts'
-import { formatMissingPermissions } from '../../run/permissions.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 /** The name of the Role for reading these Secrets, as in deploy/rbac-secrets.yaml. */

@@ -10,9 +10,9 @@ import { isKnownAs, isKnownTrue } from '../../../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../../../model/node.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { findNodeByName, type Survey } from '../../../model/survey.ts'
+import type { World } from '../../../operations/world.ts'
 import { callWithin } from '../../../ports/async.ts'
 import { minutes, plural } from '../../../units.ts'
-import type { World } from '../../wiring/world-type.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const DISK_POD = defineDoctorCheck('outage-disk-pod', 'Pod for the disks of stopped nodes', 'optional')

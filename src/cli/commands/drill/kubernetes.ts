@@ -4,11 +4,11 @@
 import { usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
+import type { World } from '../../../operations/world.ts'
 import type { Invocation } from '../../invocation.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
 import { createNamespaceLab, openDisposableFaults, readPodImage } from '../../wiring/labs.ts'
 import { openWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import {
   createDrillFileSaver,
   createLabProgressPrinter,

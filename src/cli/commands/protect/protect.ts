@@ -24,11 +24,12 @@ import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-s
 import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
+import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
+import type { World } from '../../../operations/world.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
-import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import type { Terminal } from '../../terminal.ts'
 import {
   type ChosenStore,
@@ -41,7 +42,6 @@ import {
 import { parseClusterFlags } from '../../wiring/cluster-names.ts'
 import { listPairs, openPair, type PairWorld, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import {
   buildCreateOptions,
   createDeploymentExporter,

@@ -14,6 +14,7 @@ import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
+import { needsRunningServers } from '../../../operations/waiting-restore.ts'
 import {
   type DiagnosedState,
   findRunEnd,
@@ -31,7 +32,6 @@ import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../o
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import { pickStartFlags, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
-import { needsRunningServers } from '../../run/waiting-restore.ts'
 import type { Terminal } from '../../terminal.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'

@@ -8,6 +8,8 @@ import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { kdr, type Message } from '../../../model/advice.ts'
 import { replayZooKeeperFiles } from '../../../model/formats/zookeeper-data.ts'
+import { openScenarioSession } from '../../../operations/recover/prepare.ts'
+import type { World } from '../../../operations/world.ts'
 import type { RecoveryOptions, Scenario } from '../../../scenarios/scenario.ts'
 import { adviseOnNamespace } from '../../flags.ts'
 import type { InvocationOf } from '../../invocation.ts'
@@ -15,11 +17,9 @@ import { isInClusterRequested } from '../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import { openRestoreHistory } from '../../run/restore-history.ts'
 import { buildScenarioOptions, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
-import { openScenarioSession } from '../../run/scenario-session.ts'
 import { buildRehearsalDeps, buildRunDeps } from '../../run/session.ts'
 import type { Terminal } from '../../terminal.ts'
 import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import { spec } from './spec.ts'
 
 export { spec }
@@ -102,7 +102,12 @@ const recover = async (invocation: RecoverInvocation, assumed?: World): Promise<
 
     const rebuild =
       scenario.rebuilds === true
-        ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }
+        ? {
+            rebuild: await (await import('../../../operations/recover/rebuild-options.ts')).buildRebuildOptions(
+              invocation,
+              world,
+            ),
+          }
         : {}
     const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild, ...data })
 

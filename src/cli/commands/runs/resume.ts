@@ -10,6 +10,10 @@ import { type ExitName, usageError } from '../../../errors.ts'
 import { advise, asNext, kdr, kdrNext } from '../../../model/advice.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../model/run-id.ts'
+import { executeAbandon } from '../../../operations/abandon/prepare.ts'
+import { runPairMove } from '../../../operations/move/prepare.ts'
+import { openScenarioSession } from '../../../operations/recover/prepare.ts'
+import type { World } from '../../../operations/world.ts'
 import { RETENTION_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
@@ -25,18 +29,14 @@ import {
 } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
-import { runPairMove } from '../../run/pair.ts'
 import { buildResumedOptions, resolveScenario } from '../../run/scenario.ts'
-import { openScenarioSession } from '../../run/scenario-session.ts'
 import { buildRunDeps } from '../../run/session.ts'
 import type { ResumedRun } from '../../run/team-deps.ts'
 import { isFromColleague } from '../../run/team-history.ts'
 import { selectPair } from '../../wiring/pair.ts'
 import { openWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 import { runRetentionRestore } from '../backup/restore/retention.ts'
-import { executeAbandon } from './abandon/execute.ts'
 import { findUnfinishedRun, selectClusterOfRun } from './find-run.ts'
 import { addConfirmations, listRepeatableFlags, requireSameFlags } from './repeated-flags.ts'
 
@@ -160,13 +160,13 @@ export const run = async (invocation: ResumeInvocation): Promise<ExitName> => {
     // resources and services that the backup has saved.
     if (resumedOptions.rebuild?.deployment.length) world.ports.platform.rebuild?.allowLostNamespace?.()
     if (resumedOptions.rebuild?.fromBackup !== undefined)
-      await (await import('../recover/rebuild-options.ts')).useSavedDeployment(
+      await (await import('../../../operations/recover/rebuild-options.ts')).useSavedDeployment(
         runInvocation,
         world,
         resumedOptions.rebuild,
       )
     if (resumedOptions.rebuild)
-      await (await import('../recover/rebuild-options.ts')).useSavedServices(
+      await (await import('../../../operations/recover/rebuild-options.ts')).useSavedServices(
         runInvocation,
         world,
         resumedOptions.rebuild,

@@ -22,6 +22,7 @@ import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
+import type { World } from '../../../operations/world.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
@@ -51,7 +52,6 @@ import { openRunHistory } from '../../run/team-history.ts'
 import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
 import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
-import type { World } from '../../wiring/world-type.ts'
 import {
   computeVerificationKey,
   formatVerification,

@@ -1,9 +1,9 @@
 // Platform permissions: one without an answer is unknown, not missing, and kdr demands none that it can spare.
 import { expect, it } from 'vitest'
 import { checkPlatformPermissions } from '../../../../src/cli/commands/doctor/permissions.ts'
-import { requireJobPermissions } from '../../../../src/cli/run/permissions.ts'
-import type { World } from '../../../../src/cli/wiring/world-type.ts'
 import { type Known, known, unknown } from '../../../../src/model/known.ts'
+import { requireJobPermissions } from '../../../../src/operations/permissions.ts'
+import type { World } from '../../../../src/operations/world.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const asked = (...allowed: readonly Known<boolean>[]) => {

@@ -1,7 +1,7 @@
 // On a busy machine, a survey may end late. kdr still uses it: only the missing parts are unknown.
 import { expect, it } from 'vitest'
 import { surveyAllAspects } from '../../../../src/cli/wiring/world.ts'
-import type { World } from '../../../../src/cli/wiring/world-type.ts'
+import type { World } from '../../../../src/operations/world.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'

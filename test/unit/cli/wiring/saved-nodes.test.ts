@@ -4,7 +4,7 @@ import { systemClock } from '../../../../src/adapters/system/clock.ts'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { chooseBackupStore, openBackupStore } from '../../../../src/cli/wiring/backup-store.ts'
 import { loadSavedNodes, openSavedWorkloads, saveNodes } from '../../../../src/cli/wiring/saved-nodes.ts'
-import type { World } from '../../../../src/cli/wiring/world-type.ts'
+import type { World } from '../../../../src/operations/world.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
 

@@ -16,6 +16,7 @@ import { compact, joinTruncated, omitUndefined, pick } from '../../../../collect
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
+import type { World } from '../../../../operations/world.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, minutes, plural } from '../../../../units.ts'
 import { VERSION } from '../../../../version.ts'
 import type { CommonOptions } from '../../../flags.ts'
@@ -33,7 +34,6 @@ import {
 import { saveNodes } from '../../../wiring/saved-nodes.ts'
 import { saveLocation } from '../../../wiring/sightings.ts'
 import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
-import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
 import {
   formatBackupStatus,

@@ -8,6 +8,7 @@ import type { RestorePodOptions } from '../../../../backup/restore/options.ts'
 import { sumBy } from '../../../../collections.ts'
 import { errorMessage, KdrError } from '../../../../errors.ts'
 import { advise, kdr, type Message } from '../../../../model/advice.ts'
+import type { World } from '../../../../operations/world.ts'
 import { raceAbort } from '../../../../ports/async.ts'
 import type { RestoreWorkerPods } from '../../../../ports/workers.ts'
 import { isNoCoordinatorError } from '../../../../steps/shards/monitors.ts'
@@ -22,7 +23,6 @@ import {
 import type { WorkerCommand } from '../../../jobs/job-spec.ts'
 import { type JobSupervisor, openJobSupervisor } from '../../../jobs/supervisor.ts'
 import type { ChosenStore } from '../../../wiring/backup-store.ts'
-import type { World } from '../../../wiring/world-type.ts'
 
 interface RestoreJobContext {
   readonly jobs: JobSupervisor

@@ -9,6 +9,7 @@ import { pick } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { type Spelt, spellCommands } from '../../../../model/advice.ts'
 import type { Survey } from '../../../../model/survey.ts'
+import type { World } from '../../../../operations/world.ts'
 import type { Clock } from '../../../../ports/clock.ts'
 import type { ProcessLiveness } from '../../../../ports/workers.ts'
 import type { ProgressUpdate } from '../../../../ports/world.ts'
@@ -24,7 +25,6 @@ import { formatThousands, loadTextStyle, printWrapped } from '../../../output/te
 import { type ChosenStore, createArchiveSource, openBackupStore } from '../../../wiring/backup-store.ts'
 import { preloadAllModules } from '../../../wiring/preload.ts'
 import { loadLocalProcesses, openWorld } from '../../../wiring/world.ts'
-import type { World } from '../../../wiring/world-type.ts'
 import type { ShardFlag } from '../flags.ts'
 
 type RestoreShardInvocation = Invocation<CommonOptions & { readonly dryRun?: boolean; readonly shardTimeout?: Millis }>

@@ -8,6 +8,7 @@ import { type ExitName, KdrError } from '../../../../errors.ts'
 import { joinTruncatedNames } from '../../../../judgement/findings.ts'
 import { advise, kdr } from '../../../../model/advice.ts'
 import { ABANDON_RUNBOOK_ID } from '../../../../model/run-id.ts'
+import type { AbandonInvocation } from '../../../../operations/abandon/prepare.ts'
 import type { RunSummary } from '../../../../report/history.ts'
 import { isLineType } from '../../../../report/journal-summary.ts'
 import { type AbandonedRun, CLOSE_RUN_ID } from '../../../../steps/abandon/close-run.ts'
@@ -15,7 +16,6 @@ import { loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, parseGrants } from '../../../run/approval.ts'
 import { createCommandRunId, openCommandJournal } from '../../../run/command-journal.ts'
 import { isProcessRunning, type LocalState, openLocalState } from '../../../wiring/world.ts'
-import type { AbandonInvocation } from './execute.ts'
 
 /** `closing` is the run to close. Taking it over also covers the earlier attempts to abandon it. */
 const requireStopped = async (

@@ -1,13 +1,13 @@
 // Releases the read leases of a restore or recovery that has ended. A read lease is a marker in the backup store that
 // keeps a backup from being deleted while kdr reads it. Without the release, `kdr backup prune` would keep that backup
 // for another day.
-import { releaseLeasesOf } from '../../backup/read/read-leases.ts'
-import { readAbandonAttempt } from '../../engine/abandonment.ts'
-import { isResumable, readRunSummary } from '../../report/history.ts'
-import { seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { chooseStoreByLocation, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
-import { openLocalState } from '../wiring/world.ts'
+import { releaseLeasesOf } from '../backup/read/read-leases.ts'
+import type { Invocation } from '../cli/invocation.ts'
+import { chooseStoreByLocation, withoutOutageWait, withStore } from '../cli/wiring/backup-store.ts'
+import { openLocalState } from '../cli/wiring/world.ts'
+import { readAbandonAttempt } from '../engine/abandonment.ts'
+import { isResumable, readRunSummary } from '../report/history.ts'
+import { seconds } from '../units.ts'
 
 const STORE_TIMEOUT_MS = seconds(15)
 

@@ -3,6 +3,11 @@
 // JSON result. A summary that cannot be read or saved never stops a restore.
 import type { RestoreForecast } from '../../backup/restore/forecast.ts'
 import type { MeasuredLoad } from '../../backup/restore/options.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import { printWrapped } from '../../cli/output/text.ts'
+import type { RunResultReport } from '../../cli/run/session.ts'
+import { type ChosenStore, chooseStoreByLocation, withoutOutageWait, withStore } from '../../cli/wiring/backup-store.ts'
+import { openLocalState } from '../../cli/wiring/world.ts'
 import { isPlainObject } from '../../collections.ts'
 import type { Runbook, RunbookPart } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
@@ -17,11 +22,6 @@ import {
   toRestoreRecord,
 } from '../../report/restore-records.ts'
 import { seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { printWrapped } from '../output/text.ts'
-import { type ChosenStore, chooseStoreByLocation, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
-import { openLocalState } from '../wiring/world.ts'
-import type { RunResultReport } from './session.ts'
 
 const STORE_TIMEOUT_MS = seconds(15)
 

@@ -1,16 +1,16 @@
 // Finds the latest restore of a cluster, for the advice of other commands. It may wait for a resume, which cannot work
 // while a broker or the quorum is down, or it may be abandoned.
 
-import { RESTORE_KINDS } from '../../backup/restore/restore-run.ts'
-import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
-import { readAdvice } from '../../engine/old-journals.ts'
-import { advise, kdr, namesCommand } from '../../model/advice.ts'
-import { isSameCluster } from '../../model/node.ts'
-import { DEPLOYING_TASKS } from '../../model/rebuild.ts'
-import type { Diagnosis, DiagnosisAdvice, Survey } from '../../model/survey.ts'
-import type { RunStore } from '../../ports/run-store.ts'
-import { isResumable, listRecentRuns, type RunSummary } from '../../report/history.ts'
-import { parseInstant } from '../../units.ts'
+import { RESTORE_KINDS } from '../backup/restore/restore-run.ts'
+import { MAX_INCIDENT_IDLE_MS } from '../engine/incident.ts'
+import { readAdvice } from '../engine/old-journals.ts'
+import { advise, kdr, namesCommand } from '../model/advice.ts'
+import { isSameCluster } from '../model/node.ts'
+import { DEPLOYING_TASKS } from '../model/rebuild.ts'
+import type { Diagnosis, DiagnosisAdvice, Survey } from '../model/survey.ts'
+import type { RunStore } from '../ports/run-store.ts'
+import { isResumable, listRecentRuns, type RunSummary } from '../report/history.ts'
+import { parseInstant } from '../units.ts'
 
 const RESTORES: readonly unknown[] = RESTORE_KINDS
 

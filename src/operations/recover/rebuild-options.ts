@@ -7,42 +7,21 @@
 
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
-import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../../backup/choose/candidates.ts'
-import { withRebuildOmissions } from '../../../backup/choose/omissions.ts'
-import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../backup/choose/rebuild.ts'
-import { METADATA_ENTRY_PATHS } from '../../../backup/format/layout.ts'
-import { openBackupChain } from '../../../backup/read/chain.ts'
-import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
-import { openArchive } from '../../../backup/read/read-archive.ts'
-import { findUnfinishedRebuild } from '../../../backup/restore/earlier-loads.ts'
-import type { RestoreOptions } from '../../../backup/restore/options.ts'
-import { readPastRestores } from '../../../backup/restore/past-restores.ts'
-import { compact } from '../../../collections.ts'
-import { KdrError, onKdrError, usageError } from '../../../errors.ts'
-import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
-import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
-import { mayBeUnmounted } from '../../../model/disks.ts'
-import { describeMove, isSameLocation } from '../../../model/location.ts'
-import type { ClusterNode } from '../../../model/node.ts'
-import type { RebuildQuery } from '../../../model/rebuild.ts'
-import type { Survey } from '../../../model/survey.ts'
-import type { BackupStoreReader } from '../../../ports/backup-store.ts'
-import type { RebuildOptions } from '../../../scenarios/scenario.ts'
-import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
-import {
-  formatDuration,
-  formatInstant,
-  type Instant,
-  type Millis,
-  minutes,
-  parseInstant,
-  seconds,
-} from '../../../units.ts'
-import type { Invocation } from '../../invocation.ts'
-import type { AdviceLayout } from '../../output/next.ts'
-import { formatTable, measureColumns, printWrapped, wrapText } from '../../output/text.ts'
-import { openRestoreHistory } from '../../run/restore-history.ts'
-import { readMeasuredLoads } from '../../run/restore-records.ts'
+import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../backup/choose/candidates.ts'
+import { withRebuildOmissions } from '../../backup/choose/omissions.ts'
+import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../backup/choose/rebuild.ts'
+import { METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
+import { openBackupChain } from '../../backup/read/chain.ts'
+import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
+import { openArchive } from '../../backup/read/read-archive.ts'
+import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import { readPastRestores } from '../../backup/restore/past-restores.ts'
+import { type RestoreFlagValues, readRestoreFlags } from '../../cli/commands/backup/restore/flags.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import type { AdviceLayout } from '../../cli/output/next.ts'
+import { formatTable, measureColumns, printWrapped, wrapText } from '../../cli/output/text.ts'
+import { openRestoreHistory } from '../../cli/run/restore-history.ts'
 import {
   chooseBackupStore,
   chooseStoreByLocation,
@@ -51,10 +30,31 @@ import {
   readRestoreSettings,
   resolveBackupName,
   withStore,
-} from '../../wiring/backup-store.ts'
-import { findLastLocation } from '../../wiring/sightings.ts'
-import type { World } from '../../wiring/world-type.ts'
-import { type RestoreFlagValues, readRestoreFlags } from '../backup/restore/flags.ts'
+} from '../../cli/wiring/backup-store.ts'
+import { findLastLocation } from '../../cli/wiring/sightings.ts'
+import { compact } from '../../collections.ts'
+import { KdrError, onKdrError, usageError } from '../../errors.ts'
+import { classifyCompleteLoss, type DeclaredLosses } from '../../judgement/loss/complete-loss.ts'
+import { advise, kdr, type Message, spellCommands } from '../../model/advice.ts'
+import { mayBeUnmounted } from '../../model/disks.ts'
+import { describeMove, isSameLocation } from '../../model/location.ts'
+import type { ClusterNode } from '../../model/node.ts'
+import type { RebuildQuery } from '../../model/rebuild.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { RebuildOptions } from '../../scenarios/scenario.ts'
+import { COMPLETE_LOSS_ASPECTS } from '../../steps/rebuild/complete-loss.ts'
+import {
+  formatDuration,
+  formatInstant,
+  type Instant,
+  type Millis,
+  minutes,
+  parseInstant,
+  seconds,
+} from '../../units.ts'
+import { readMeasuredLoads } from '../restore/records.ts'
+import type { World } from '../world.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
 
 interface RebuildFlags extends RestoreFlagValues {

@@ -5,6 +5,19 @@
 
 import { findNewestBackedUpLogs, findNewestSurveyedLogs } from '../../backup/choose/newest-logs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import type { SessionInvocation } from '../../cli/run/approval.ts'
+import { compareWithStore } from '../../cli/run/evidence.ts'
+import { openLoadSharing } from '../../cli/run/load-sharing.ts'
+import { withClusterTitle } from '../../cli/run/scenario.ts'
+import { openRunSession, type RunSession } from '../../cli/run/session.ts'
+import {
+  chooseBackupStore,
+  chooseStoreByLocation,
+  createLazyArchiveSource,
+  openBackupStore,
+  withStore,
+} from '../../cli/wiring/backup-store.ts'
 import { omitUndefined } from '../../collections.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import type { Runbook } from '../../engine/step.ts'
@@ -18,22 +31,9 @@ import {
   type ScenarioSources,
 } from '../../scenarios/scenario.ts'
 import type { Instant } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import {
-  chooseBackupStore,
-  chooseStoreByLocation,
-  createLazyArchiveSource,
-  openBackupStore,
-  withStore,
-} from '../wiring/backup-store.ts'
-import type { World } from '../wiring/world-type.ts'
-import type { SessionInvocation } from './approval.ts'
-import { compareWithStore } from './evidence.ts'
-import { openLoadSharing } from './load-sharing.ts'
-import { releaseLeasesOfEndedRun } from './release-leases.ts'
-import { createForecastWatch, shareRestoreRecord } from './restore-records.ts'
-import { withClusterTitle } from './scenario.ts'
-import { openRunSession, type RunSession } from './session.ts'
+import { releaseLeasesOfEndedRun } from '../backups.ts'
+import { createForecastWatch, shareRestoreRecord } from '../restore/records.ts'
+import type { World } from '../world.ts'
 
 /**
  * A function that executes a runbook. It must use the given `world`, because that has the lock which tells whether
@@ -108,11 +108,15 @@ const openRebuildSharing = async ({ invocation, world, session }: ScenarioRun, o
 const runRebuild = async (run: ScenarioRun, backup: RestoreOptions, use: RunbookRunner): Promise<RunResult> => {
   const { invocation, world, entry } = run
   const getOwner = run.session.getRun
-  const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
+  const { withNextBestBackupHint } = await import('./choose-backup.ts')
   const archives = createLazyArchiveSource(invocation, backup.store, getOwner)
-  const { openStore, close } = (await import('./data-recovery.ts')).createLazyRecoveryStore(invocation, backup.store, {
-    getOwner,
-  })
+  const { openStore, close } = (await import('../../cli/run/data-recovery.ts')).createLazyRecoveryStore(
+    invocation,
+    backup.store,
+    {
+      getOwner,
+    },
+  )
   const loadSharing = await openRebuildSharing(run, backup)
 
   try {
@@ -139,7 +143,7 @@ const runScenario = async (run: ScenarioRun, { data, rebuild }: RecoveryOptions,
   if (data === undefined)
     return use(await loadRunbook(withClusterTitle(entry, world), buildDiskRecoverySources(run)), world)
 
-  const { createLazyRecoveryStore } = await import('./data-recovery.ts')
+  const { createLazyRecoveryStore } = await import('../../cli/run/data-recovery.ts')
   const { openStore, close } = createLazyRecoveryStore(invocation, data.store, { getOwner: run.session.getRun })
   const result = await use(await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, openStore }), world).finally(close)
   await releaseLeasesOfEndedRun(invocation, data.store, result.run)
@@ -156,8 +160,8 @@ export const openScenarioSession = async (
   const { columns } = invocation.terminal
   const forecast = createForecastWatch()
   const report = entry.rebuilds
-    ? forecast.addTo((await import('./data-recovery.ts')).createRebuildReporter(columns))
-    : entry.subject && (await import('./data-recovery.ts')).createDataRecoveryReporter(invocation.terminal)
+    ? forecast.addTo((await import('../../cli/run/data-recovery.ts')).createRebuildReporter(columns))
+    : entry.subject && (await import('../../cli/run/data-recovery.ts')).createDataRecoveryReporter(invocation.terminal)
   const session = await openRunSession(invocation, world, given.dryRun === true, report)
 
   return {

@@ -1,9 +1,9 @@
 // Takes a saved survey. kdr later compares the cluster with it to find out what was lost.
-import { errorMessage, KdrError } from '../../errors.ts'
-import { kdr } from '../../model/advice.ts'
-import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'
-import { minutes, seconds } from '../../units.ts'
-import type { World } from '../wiring/world-type.ts'
+import { errorMessage, KdrError } from '../errors.ts'
+import { kdr } from '../model/advice.ts'
+import { type SavedSurvey, serializeSavedSurvey } from '../model/saved-survey.ts'
+import { minutes, seconds } from '../units.ts'
+import type { World } from './world.ts'
 
 /** The default timeout. It is long enough to read tens of thousands of partitions through a tunnel. */
 const SAVED_SURVEY_TIMEOUT_MS = minutes(1)
@@ -21,7 +21,7 @@ export const captureSavedSurvey = async (
   signal: AbortSignal,
   defaultTimeout = SAVED_SURVEY_TIMEOUT_MS,
 ): Promise<SavedSurvey> => {
-  const { takeSavedSurvey } = await import('../../survey/saved-survey.ts')
+  const { takeSavedSurvey } = await import('../survey/saved-survey.ts')
   try {
     return await takeSavedSurvey(
       world.ports,

@@ -3,13 +3,13 @@
 //
 // The type has its own file, so that world.ts need not load the large compose-world.ts until it opens a cluster.
 
-import type { PlatformLocation } from '../../model/location.ts'
-import type { ClusterNode } from '../../model/node.ts'
-import type { RunLock } from '../../ports/run-store.ts'
-import type { ReadPorts, WritePorts } from '../../ports/world.ts'
-import type { SurveyTaker } from '../../survey/observe.ts'
-import type { Millis } from '../../units.ts'
-import type { ChosenCluster } from './cluster-names.ts'
+import type { ChosenCluster } from '../cli/wiring/cluster-names.ts'
+import type { PlatformLocation } from '../model/location.ts'
+import type { ClusterNode } from '../model/node.ts'
+import type { RunLock } from '../ports/run-store.ts'
+import type { ReadPorts, WritePorts } from '../ports/world.ts'
+import type { SurveyTaker } from '../survey/observe.ts'
+import type { Millis } from '../units.ts'
 
 export interface World extends ChosenCluster {
   readonly location?: PlatformLocation

@@ -1,22 +1,22 @@
 // Helps to choose the backup from which a completely lost cluster is rebuilt. A backup store may have the backups of
 // several clusters, and a lost cluster cannot tell its id. So this file collects other facts that identify it, such as
 // its broker addresses. The choice itself is made in src/backup/choose.
-import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
-import { explainReadFailure } from '../../../backup/choose/rebuild.ts'
-import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
-import { omitUndefined } from '../../../collections.ts'
-import { KdrError } from '../../../errors.ts'
-import { kdr, type Message } from '../../../model/advice.ts'
-import { type Millis, seconds } from '../../../units.ts'
-import type { Invocation } from '../../invocation.ts'
+import type { BackupCriteria } from '../../backup/choose/candidates.ts'
+import { explainReadFailure } from '../../backup/choose/rebuild.ts'
+import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
+import type { Invocation } from '../../cli/invocation.ts'
 import {
   type ChosenStore,
   chooseStoreByLocation,
   findBackupStore,
   loadDecryptionKeys,
   withStore,
-} from '../../wiring/backup-store.ts'
-import type { World } from '../../wiring/world-type.ts'
+} from '../../cli/wiring/backup-store.ts'
+import { omitUndefined } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { World } from '../world.ts'
 
 /** The timeout for asking the cluster for its id. It is short, because a lost cluster never answers. */
 const CLUSTER_ID_TIMEOUT_MS: Millis = seconds(5)

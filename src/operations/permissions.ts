@@ -1,15 +1,16 @@
 // Checks kdr's permissions on the platform, such as Kubernetes, before a recovery begins. Otherwise a missing
 // permission could stop the recovery half-way.
-import { compact, groupBy } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
-import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
-import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
-import { isKnownFalse } from '../../model/known.ts'
-import { formatKubectlAt, type PlatformLocation } from '../../model/location.ts'
-import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
-import type { JobRunner } from '../../ports/workers.ts'
-import { splitLines } from '../output/text.ts'
-import type { World } from '../wiring/world-type.ts'
+
+import { splitLines } from '../cli/output/text.ts'
+import { compact, groupBy } from '../collections.ts'
+import { KdrError } from '../errors.ts'
+import { listMissingPermissions, renderMissingRoles } from '../judgement/kubernetes.ts'
+import { advise, asNext, kdr, kdrNext, type Message } from '../model/advice.ts'
+import { isKnownFalse } from '../model/known.ts'
+import { formatKubectlAt, type PlatformLocation } from '../model/location.ts'
+import type { PermissionScope, PlatformPermission } from '../ports/platform.ts'
+import type { JobRunner } from '../ports/workers.ts'
+import type { World } from './world.ts'
 
 /** Lists permissions as in `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
 const formatPermissions = (permissions: readonly PlatformPermission[]): string => {

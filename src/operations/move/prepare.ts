@@ -2,6 +2,18 @@
 //
 // The engine works on one `World`. For a move it gets the target's world, changed in three ways: it has the pair's
 // name, it locks both clusters, and its surveys also cover the source and the mirror.
+
+import type { Invocation } from '../../cli/invocation.ts'
+import { formatLabelledValues } from '../../cli/output/text.ts'
+import { type ApprovalInvocation, parseForcedGuards, parseGrants } from '../../cli/run/approval.ts'
+import { createLazyRecoveryStore } from '../../cli/run/data-recovery.ts'
+import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunSession } from '../../cli/run/session.ts'
+import type { ResumedRun } from '../../cli/run/team-deps.ts'
+import { refineSelection } from '../../cli/terminal.ts'
+import { findBackupStore } from '../../cli/wiring/backup-store.ts'
+import { withClusterName } from '../../cli/wiring/cluster-names.ts'
+import { openPair, type PairWorld } from '../../cli/wiring/pair.ts'
+import { openRunNotifier } from '../../cli/wiring/world.ts'
 import { compact } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -24,18 +36,7 @@ import { listRereadLines } from '../../steps/pair/plan.ts'
 import { PAIR_REPORT_STEP_ID, type PairReport } from '../../steps/pair/switch.ts'
 import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { plural, seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { formatLabelledValues } from '../output/text.ts'
-import { refineSelection } from '../terminal.ts'
-import { findBackupStore } from '../wiring/backup-store.ts'
-import { withClusterName } from '../wiring/cluster-names.ts'
-import { openPair, type PairWorld } from '../wiring/pair.ts'
-import { openRunNotifier } from '../wiring/world.ts'
-import type { World } from '../wiring/world-type.ts'
-import { type ApprovalInvocation, parseForcedGuards, parseGrants } from './approval.ts'
-import { createLazyRecoveryStore } from './data-recovery.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunSession } from './session.ts'
-import type { ResumedRun } from './team-deps.ts'
+import type { World } from '../world.ts'
 
 const SOURCE_LOCK_TIMEOUT_MS = seconds(5)
 

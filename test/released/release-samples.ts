@@ -19,6 +19,7 @@ const SAMPLE_FOLDERS = {
   '0.4.0-new-formats': '0.4.0',
   '0.5.0': '4c46868',
   '0.5.0-new-formats': '0.5.0',
+  '0.6.0': '3592ef1',
   '0.6.0-new-formats': '0.6.0',
 } as const
 

@@ -35,6 +35,7 @@ const reviveArgument = (_: string, value: unknown): unknown => {
   if ('$bytes' in value) return Buffer.from(String(value['$bytes']), 'base64')
   if ('$bigint' in value) return BigInt(String(value['$bigint']))
   if ('$map' in value) return new Map(value['$map'] as [])
+  if ('$function' in value) return () => {}
   return '$signal' in value ? NO_ABORT : value
 }
 
@@ -63,7 +64,7 @@ export const testProtectedStore = (
   at: SamplePath,
   now: string,
   offsets: readonly bigint[],
-  given?: { readonly passphrase: string; readonly excluded: string },
+  given?: { readonly passphrase: string; readonly excluded?: string },
 ) =>
   it('restores exactly the records and offsets that kdr protect has saved', async () => {
     const store = fillStore(createMemoryStore(), at('store'))
@@ -77,7 +78,7 @@ export const testProtectedStore = (
       for (const line of (await dumpPartition(target, topic.name, index)).slice(1))
         records.push([topic.name, index, ...line.split(' ').slice(1, -1)].join(' '))
     expect(records.sort()).toEqual(readLines(at('records.txt')).sort())
-    if (given) expect(target.state.topics.has(given.excluded)).toBe(true)
+    if (given?.excluded !== undefined) expect(target.state.topics.has(given.excluded)).toBe(true)
     const [billing] = await target.ports.backup.groupOffsets(['billing'], NO_ABORT)
     expect(billing?.offsets.map(({ offset }) => offset)).toEqual(offsets)
   })

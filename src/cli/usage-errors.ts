@@ -37,7 +37,12 @@ const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
   ['config validate', kdr('config', 'check')],
   ['config ls', kdr('config', 'show')],
   ['backup validate', kdr('backup', 'verify', 'latest')],
-  ['report', kdr('runs', 'report')],
+  ...['report', 'postmortem', 'runs postmortem'].map((words) => [words, kdr('runs', 'report')] as const),
+  ['schemas import', kdr('recover', 'schema-registry', '--schemas', 'FILE', '--dry-run')],
+  // The words of kafka-backup-script.sh, the old script.
+  ['backup full', kdr('backup', 'create', '--full')],
+  ['backup incremental', kdr('backup', 'create', '--incremental')],
+  ...['cleanup', 'backup cleanup'].map((words) => [words, kdr('backup', 'prune', '--dry-run')] as const),
   ['handover', kdr('runs', 'handover')],
   ['init', kdr('config', 'init')],
   ['restore', kdr('backup', 'restore', '--help')],
@@ -49,6 +54,7 @@ const NAMESPACE_HINT = formatNamespaceHint('NAME')
 /** Hints for flags that people know from other tools. */
 const HINT_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ...['-y', '--yes', '--auto-approve', '-auto-approve', '--assume-yes'].map((flag) => [flag, APPROVAL_HINT] as const),
+  ...['--ci', '--no-input', '--batch'].map((flag) => [flag, APPROVAL_HINT] as const),
   ['-n', NAMESPACE_HINT],
 ])
 
@@ -67,6 +73,9 @@ const adviseOnCommand = (word: string, argv: readonly string[]): Message | undef
 /** Returns the hint for an error, if kdr has one. `quoted` is the word that commander's message has in quotes. */
 const findUsageHint = ({ code }: CommanderError, quoted: string, argv: readonly string[]): Message | undefined => {
   if (code === 'commander.unknownCommand') return adviseOnCommand(quoted, argv)
+  if (argv.includes('drill') && argv.includes('--list')) return `a drill plays one of these: ${SCENARIO_IDS_TEXT}`
+  if (code === 'commander.invalidArgument' && quoted === 'full' && argv.includes('restore'))
+    return 'write all instead of full: it restores the metadata and the data'
   if (code === 'commander.unknownOption') return HINT_BY_FLAG.get(quoted.replace(/=.*/s, ''))
   if (code === 'commander.excessArguments' && argv.includes('-n')) return NAMESPACE_HINT
   if (code === 'commander.missingArgument' && quoted === 'scenario')

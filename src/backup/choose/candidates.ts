@@ -10,16 +10,17 @@ import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { SavedDeploymentAccess } from '../../ports/platform.ts'
-import { type Instant, plural } from '../../units.ts'
+import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
-import { classifyLooseArchives } from '../legacy/loose-archives.ts'
+import { listLegacyArchives } from '../legacy/loose-archives.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
 import { tryKeys } from '../read/try-keys.ts'
+import { classifyUnlistedArchives } from '../read/unlisted-archives.ts'
 import { isUserTopic } from '../resets/states.ts'
 import { readSavedNodes } from '../saved-nodes.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
@@ -81,17 +82,18 @@ const findChainDefect = (
 }
 
 /**
- * Lists every backup of the store as a candidate, newest first. Unfinished archives are left out. Throws the store's
- * errors.
+ * Lists every backup of the store as a candidate, newest first. Unfinished archives are left out. Archives of the old
+ * script must not change the choice among kdr's own backups, so they count only if there are none of those, or if the
+ * operator has `named` another backup. Throws the store's errors.
  */
 export const listRebuildCandidates = async (
   store: BackupStoreReader,
   signal: AbortSignal,
+  named: string | null = null,
 ): Promise<readonly BackupCandidate[]> => {
   // `loose` has the archives without a manifest file. Either kdr wrote them, or its predecessor, the old script.
   const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
-  const { legacy, own: unlisted } =
-    loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
+  const unlisted = await classifyUnlistedArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
   const linked = linkBackups({ backups, damaged: broken })
   const reasons = new Map(broken.map(({ name, why }) => [name, why]))
@@ -131,13 +133,13 @@ export const listRebuildCandidates = async (
           damagedDefect(advise`its manifest is missing; ${kdr('backup', 'verify', name, '--relist')} writes it again`),
         ),
       ),
-    ...legacy.map(({ name }) =>
-      withoutManifest(name, {
-        kind: 'old-script',
-        why: 'an archive of the old script: text only, without headers and binary values',
-      }),
-    ),
   ]
+
+  if (!candidates.some(({ name, isSavedCopy }) => (named === null ? !isSavedCopy : name === named))) {
+    const why = 'an archive of the old script: text only, without headers and binary values'
+    for (const { name, date } of (await listLegacyArchives(store, unlisted, signal)).legacy)
+      candidates.push({ ...withoutManifest(name, { kind: 'old-script', why }), at: parseInstant(date) })
+  }
 
   // A backup of unknown date may be the newest, so it comes first. Two of them give NaN, which `|| 0` makes a tie.
   const getSortTime = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)

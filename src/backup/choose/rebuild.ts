@@ -197,7 +197,7 @@ export const chooseRebuildBackup = async (
   signal: AbortSignal,
 ): Promise<BackupChoice> => {
   const search = { store, criteria, opener: keyring, signal }
-  const listed = await listRebuildCandidates(store, signal)
+  const listed = await listRebuildCandidates(store, signal, criteria.name)
   if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
 
   const found = await findNewestUsableBackup(
@@ -272,7 +272,7 @@ const buildUnusableBackupError = async (
 
 /** Returns the error for a backup that a run could not read to the end, with the next best backup. */
 export const explainReadFailure = async (search: BackupSearch, error: KdrError): Promise<KdrError> => {
-  const listed = await listRebuildCandidates(search.store, search.signal)
+  const listed = await listRebuildCandidates(search.store, search.signal, search.criteria.name)
   const found = listed.find(({ name }) => name === search.criteria.name)
   if (found === undefined) return error
   const kind = error.exit === 'wrongKey' ? 'wrong-key' : 'damaged'

@@ -5,12 +5,12 @@
 import { pushToGroup, sumBy } from '../../collections.ts'
 import type { DecodedRecord } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { formatInstant, MAX_INSTANT, MIB, parseInstant } from '../../units.ts'
+import { MAX_INSTANT, MIB } from '../../units.ts'
 import { encodeAtOwnOffsets } from '../create/batches.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
 import { computeSha256InWorker } from '../format/crypto-threads.ts'
 import { addDamageLocation, corruptArchiveError } from '../format/errors.ts'
-import { buildSegmentPath, toPartFileName } from '../format/layout.ts'
+import { buildSegmentPath } from '../format/layout.ts'
 import {
   ARCHIVE_FORMAT,
   type ArchiveManifest,
@@ -23,6 +23,7 @@ import {
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import {
+  formatLegacyDate,
   LEGACY_LOSS_WARNING,
   type LegacyBackup,
   readLegacyBackup,
@@ -162,9 +163,8 @@ const buildManifest = (
   partitions: readonly PartitionBackup[],
   incomplete: string[],
 ): ArchiveManifest => {
-  const at = parseInstant(legacy.manifest.backup_date)
   return {
-    backup_date: Number.isNaN(at) ? legacy.manifest.backup_date : formatInstant(at),
+    backup_date: formatLegacyDate(legacy.manifest.backup_date),
     backup_type: legacy.manifest.backup_type,
     kafka_brokers: legacy.manifest.kafka_brokers,
     topics_count: topics.length,
@@ -203,7 +203,7 @@ const guessTopic = (name: string, segments: ReadonlyMap<number, unknown>): Topic
 const deriveBackupManifest = async (legacy: LegacyBackup, manifest: ArchiveManifest): Promise<BackupManifest> => {
   const text = Buffer.concat([...serializeArchiveManifest(manifest)])
   const location = { offset: 0, length: 0, bytes: text.length, sha256: await computeSha256InWorker([text]) }
-  return buildBackupManifest(manifest, [{ name: toPartFileName(legacy.name), bytes: legacy.bytes }], location)
+  return buildBackupManifest(manifest, [{ name: legacy.file, bytes: legacy.bytes }], location)
 }
 
 interface LegacyTopicIndex {
@@ -216,11 +216,11 @@ const EMPTY_TOPIC_INDEX: LegacyTopicIndex = { segments: new Map(), unreadable: 0
 /** Reads the archive once and returns the segments of each topic, by partition. */
 const indexTopics = async (
   store: BackupStoreReader,
-  name: string,
+  file: string,
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, LegacyTopicIndex>> => {
   const topics = new Map<string, LegacyTopicIndex>()
-  for await (const { topic, records } of streamLegacyTopics(store, name, signal)) {
+  for await (const { topic, records } of streamLegacyTopics(store, file, signal)) {
     const index: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
     topics.set(topic, index)
     const countUnreadable = (): void => {
@@ -230,7 +230,7 @@ const indexTopics = async (
       for await (const { partition, segment } of buildSegments(topic, records(countUnreadable), countUnreadable))
         pushToGroup(index.segments, partition, segment)
     } catch (error) {
-      throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
+      throw addDamageLocation(error, `${file}: ${topic}`)
     }
   }
   return topics
@@ -241,11 +241,11 @@ const indexTopics = async (
  * back. Throws the errors of `readLegacyBackup`.
  */
 export const openLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
-  const damageIn = (place: string, what: string) =>
-    corruptArchiveError({ where: `${toPartFileName(name)}: ${place}`, what })
   const legacy = await readLegacyBackup(store, name, signal)
+  const { file } = legacy
+  const damageIn = (place: string, what: string) => corruptArchiveError({ where: `${file}: ${place}`, what })
   const describedTopics = new Map(legacy.topics.map((topic) => [topic.name, topic]))
-  const indexByTopic = await indexTopics(store, name, signal)
+  const indexByTopic = await indexTopics(store, file, signal)
   const incomplete = [...legacy.unreadable]
   const topics: TopicBackup[] = []
   const partitions: PartitionBackup[] = []
@@ -258,7 +258,7 @@ export const openLegacyArchive = async (store: BackupStoreReader, name: string, 
     topics.push(topic)
     if (partitions.length + topic.partitions > MAX_LEGACY_PARTITIONS)
       throw corruptArchiveError({
-        where: toPartFileName(name),
+        where: file,
         what: `its topics claim more than ${MAX_LEGACY_PARTITIONS} partitions`,
       })
     for (let at = 0; at < topic.partitions; at += 1)
@@ -270,7 +270,7 @@ export const openLegacyArchive = async (store: BackupStoreReader, name: string, 
   const manifest = buildManifest(legacy, topics, partitions, incomplete)
   const ignore = (): void => {}
   const readSegment = createSegmentCache((topic, readSignal) =>
-    buildSegments(topic, streamLegacyRecords(store, name, topic, ignore, readSignal), ignore),
+    buildSegments(topic, streamLegacyRecords(store, file, topic, ignore, readSignal), ignore),
   )
   const metadata: BackupMetadata = {
     topics,

@@ -1,51 +1,41 @@
-// Classifies the archives in a backup store that have no manifest file beside them, and opens those that kdr's
-// predecessor, kafka-backup-script.sh (the old script), has written. kdr can list, show, verify and restore an archive
-// of the old script. It labels it LOSSY, because it has only the text of the records.
+// Lists and opens the archives that kdr's predecessor, kafka-backup-script.sh (the old script), has written. They have
+// no manifest file beside them. kdr can list, show, verify and restore such an archive, and never changes it. It labels
+// it LOSSY, because it has only the text of the records.
 
+import { compact } from '../../collections.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { STORE_READ_CONCURRENCY } from '../read/catalog.ts'
-import { classifyUnlistedArchives, type UnlistedArchive } from '../read/unlisted-archives.ts'
-import { isLegacyArchive } from './read-legacy.ts'
-
-const LEGACY_ARCHIVE_PATTERN = /^((?:full|incremental)_backup_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d))\.tar\.gz$/
+import type { UnlistedArchive } from '../read/unlisted-archives.ts'
+import { listScriptFolders, nameLegacyArchive } from './find-archives.ts'
+import { isLegacyArchive, summarizeLegacyFile } from './read-legacy.ts'
 
 /**
- * Describes an archive by its file name. The old script wrote its host's local time into the name, without the zone.
- * kdr reads that time as UTC.
+ * Lists the archives of the old script, oldest first: those among the archives without a manifest (`unlisted`), and
+ * those in the script's folders. `foreign` has the other files that kdr did not write, and `unread` the folders and
+ * files that it may not or cannot read now.
  */
-const describeLegacyArchive = ({ name, bytes }: StoredObject) => {
-  const [, backup = name, year, month, day, hour, minute, second] = LEGACY_ARCHIVE_PATTERN.exec(name) ?? []
-  const date = `${year}-${month}-${day}T${hour}:${minute}:${second}Z`
-  return { name: backup, type: name.startsWith('full') ? 'full' : 'incremental', date, bytes } as const
-}
-
-export interface ClassifiedArchives {
-  readonly legacy: readonly ReturnType<typeof describeLegacyArchive>[]
-  /** The archives that kdr itself wrote. */
-  readonly own: readonly UnlistedArchive[]
-  readonly foreign: readonly StoredObject[]
-}
-
-/** Sorts archives without a manifest: those of the old script, those of kdr, and foreign files. */
-export const classifyLooseArchives = async (
+export const listLegacyArchives = async (
   store: BackupStoreReader,
-  loose: readonly StoredObject[],
+  unlisted: readonly UnlistedArchive[],
   signal: AbortSignal,
-): Promise<ClassifiedArchives> => {
-  const archives = await classifyUnlistedArchives(store, loose, signal)
-  const others = archives.filter(({ kind }) => kind === 'foreign').flatMap(({ parts }) => parts)
-  const isLegacy = await mapConcurrently(
-    others,
-    STORE_READ_CONCURRENCY,
-    async ({ name }) =>
-      LEGACY_ARCHIVE_PATTERN.test(name) && (await isLegacyArchive(store, name.replace(/\.tar\.gz$/, ''), signal)),
+) => {
+  const folders = await listScriptFolders(store, signal)
+  const files = [...unlisted.filter(({ kind }) => kind === 'foreign').flatMap(({ parts }) => parts), ...folders.files]
+  const readable = files.filter(({ archived }) => archived === undefined)
+  const summaries = await mapConcurrently(readable, STORE_READ_CONCURRENCY, (file) =>
+    summarizeLegacyFile(store, file, signal),
   )
-
+  const found = compact(
+    readable.map((file, at) => summaries[at] && { name: nameLegacyArchive(file), ...summaries[at], bytes: file.bytes }),
+  )
   return {
-    legacy: others.filter((_, at) => isLegacy[at] === true).map(describeLegacyArchive),
-    own: archives.filter(({ kind }) => kind !== 'foreign'),
-    foreign: others.filter((_, at) => isLegacy[at] !== true),
+    // The runbook downloads an archive from its folder, so a store may have it twice. The first copy is the one in use.
+    legacy: found
+      .filter((archive) => found.find(({ name }) => name === archive.name) === archive)
+      .toSorted((one, other) => one.date.localeCompare(other.date)),
+    foreign: readable.filter((_, at) => summaries[at] === null),
+    unread: [...folders.unread, ...files.filter((file) => !readable.includes(file)).map(({ name }) => name)],
   }
 }
 

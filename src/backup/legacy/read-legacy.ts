@@ -1,23 +1,24 @@
 // Reads the archives of kafka-backup-script.sh, the old script that kdr replaces. They have the records only as text,
 // so a restore loses data, which the operator must accept first. One gzip stream covers the whole tar, so kdr cannot
-// jump to an entry, and reads the archive as a stream. It accepts only folders and regular files below the folder with
-// the archive's name.
+// jump to an entry, and reads the archive as a stream. It accepts only folders and regular files below one folder, which
+// has the name that the script gave to the backup.
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import * as v from 'valibot'
 import { compact, unique } from '../../collections.ts'
 import { errorCode, KdrError } from '../../errors.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
-import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { MIB } from '../../units.ts'
-import { toManifestFileName } from '../format/backup-manifest.ts'
+import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { formatInstant, MIB, parseInstant } from '../../units.ts'
+import { parseBackupNameTime } from '../choose/history.ts'
 import { ArchiveDamageError, addDamageLocation } from '../format/errors.ts'
-import { ARCHIVE_TOPIC_PATTERN, computeTarPadding, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
+import { ARCHIVE_TOPIC_PATTERN, computeTarPadding, TAR_BLOCK_BYTES } from '../format/layout.ts'
 import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
-import { hasObject } from '../small-objects.ts'
+import { findLegacyFile } from './find-archives.ts'
 import { type LegacyRecord, parseConsoleRecords, parseLegacyGroup, parseLegacyTopic } from './tool-output.ts'
 
 interface LegacyTarEntry {
+  readonly folder: string
   /** The path below the archive's folder. */
   readonly path: string
   readonly size: number
@@ -26,6 +27,9 @@ interface LegacyTarEntry {
 }
 
 const MAX_NAME_BYTES = 4096
+
+/** Matches the start of a path in the archive, and captures the folder that the script has named after the backup. */
+const LEGACY_FOLDER_PATTERN = /^(?:\.\/)?((?:full|incremental)_backup_\d{8}_\d{6})(?:\/|$)/
 
 /**
  * Decompresses a gzip stream. Callers may keep the chunks: zlib allocates a new one each time. Throws
@@ -96,7 +100,7 @@ const parseLongName = (type: string, content: Buffer): string | null => {
 }
 
 /** Returns the path of a file below `folder`, or null for a folder. Throws ArchiveDamageError for anything else. */
-const resolveEntryPath = (path: string, type: string, folder: string): string | null => {
+const resolveEntryPath = (path: string, type: string, folder: string | undefined): string | null => {
   const plain = path.replace(/^\.\//, '').replace(/\/$/, '')
   if (
     plain !== '.' &&
@@ -106,8 +110,8 @@ const resolveEntryPath = (path: string, type: string, folder: string): string | 
   if (type === 'Directory') return null
   if (type !== 'File' && type !== 'OldFile')
     throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is a ${type}`)
-  if (!plain.startsWith(`${folder}/`))
-    throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder}`)
+  if (folder === undefined || !plain.startsWith(`${folder}/`))
+    throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder ?? "the backup's folder"}`)
   return plain.slice(folder.length + 1)
 }
 
@@ -139,12 +143,13 @@ const parseTarHeader = (
  */
 async function* readTarEntries(
   store: BackupStoreReader,
-  name: string,
+  file: string,
   signal: AbortSignal,
 ): AsyncGenerator<LegacyTarEntry> {
   const { Header } = await import('tar')
-  const reader = createByteReader(gunzipStream(store.stream(toPartFileName(name), null, signal)))
+  const reader = createByteReader(gunzipStream(store.stream(file, null, signal)))
   let pendingName: string | null = null
+  let folder: string | undefined
 
   try {
     for (;;) {
@@ -161,11 +166,12 @@ async function* readTarEntries(
         if (type !== 'GlobalExtendedHeader') pendingName = parseLongName(type, content) ?? pendingName
         continue
       }
-      const relativePath = resolveEntryPath(pendingName ?? path, type, name)
+      folder ??= LEGACY_FOLDER_PATTERN.exec(pendingName ?? path)?.[1]
+      const relativePath = resolveEntryPath(pendingName ?? path, type, folder)
       pendingName = null
       const rest = { bytes: size }
       const content = () => reader.pieces(rest)
-      if (relativePath !== null) yield { path: relativePath, size, content }
+      if (relativePath !== null && folder !== undefined) yield { folder, path: relativePath, size, content }
       for await (const _ of content()) {
         // Skips the rest of the content.
       }
@@ -180,7 +186,6 @@ export const LEGACY_LOSS_WARNING =
   'it has only the text of the console consumer: no headers, no binary values, no difference between null and the ' +
   'text "null", values cut at line ends, and at most 100,000 records of each topic'
 
-const LEGACY_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}$/
 /** The size limit for a text file that describes a topic or a group. */
 const MAX_TEXT_BYTES = 16 * MIB
 /**
@@ -203,6 +208,8 @@ type LegacyManifest = v.InferOutput<typeof legacyManifestSchema>
 
 export interface LegacyBackup {
   readonly name: string
+  /** The archive's file in the store. */
+  readonly file: string
   readonly bytes: number
   readonly manifest: LegacyManifest
   readonly topics: readonly TopicBackup[]
@@ -211,32 +218,6 @@ export interface LegacyBackup {
   readonly withRecords: readonly string[]
   /** The parts that kdr could not read, one line each. */
   readonly unreadable: readonly string[]
-}
-
-/** Returns the size of the archive, or null if it is missing or cannot be one of the old script. */
-const readArchiveSize = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<number | null> => {
-  if (!LEGACY_NAME_PATTERN.test(name) || (await hasObject(store, toManifestFileName(name), signal))) return null
-  return (await store.head(toPartFileName(name), signal))?.bytes ?? null
-}
-
-/**
- * Returns whether the old script wrote this archive. An archive of kdr begins with a manifest instead of a folder, or
- * has a manifest file beside it.
- */
-export const isLegacyArchive = async (
-  store: BackupStoreReader,
-  name: string,
-  signal: AbortSignal,
-): Promise<boolean> => {
-  if ((await readArchiveSize(store, name, signal)) === null) return false
-  try {
-    // The reader accepts only files below the archive's folder, so one file is proof enough.
-    for await (const _ of readTarEntries(store, name, signal)) return true
-    return false
-  } catch (error) {
-    if (error instanceof ArchiveDamageError) return false
-    throw error
-  }
 }
 
 const readText = async (content: AsyncIterable<Buffer>, size: number): Promise<string> => {
@@ -250,6 +231,71 @@ const parseLegacyManifest = (text: string): LegacyManifest => {
   } catch {
     throw new ArchiveDamageError('its manifest is unreadable')
   }
+}
+
+const isManifestPath = (path: string): boolean =>
+  path === 'backup-manifest.json' || path === 'incremental-manifest.json'
+
+/**
+ * Returns the date of a manifest as an instant's text, or as it stands if kdr cannot read it. The script wrote its
+ * host's local time without the zone, and kdr reads that as UTC.
+ */
+export const formatLegacyDate = (written: string): string => {
+  const at = /^\d{8}_\d{6}$/.test(written) ? parseBackupNameTime(`_${written}`) : parseInstant(written)
+  return Number.isNaN(at) ? written : formatInstant(at)
+}
+
+/** A listing shows the date in whole seconds, as the script wrote it. */
+const formatListedDate = (written: string): string => formatLegacyDate(written).replace('.000Z', 'Z')
+
+interface LegacySummary {
+  readonly type: LegacyManifest['backup_type']
+  readonly date: string
+}
+
+/** The manifest may stand anywhere in the tar. A listing reads at most this much of each archive to find it. */
+const MANIFEST_SEARCH_BYTES = 8 * MIB
+
+/**
+ * Returns the type and the date of an archive of the old script, or null for any other file. They come from its
+ * manifest. If that is far from the start or damaged, the name of the folder stands in, which the script made from the
+ * same values. Throws the store's errors.
+ */
+export const summarizeLegacyFile = async (
+  store: BackupStoreReader,
+  { name }: StoredObject,
+  signal: AbortSignal,
+  searchBytes = MANIFEST_SEARCH_BYTES,
+): Promise<LegacySummary | null> => {
+  let summary: LegacySummary | null = null
+  let bytesLeft = searchBytes
+  try {
+    // The reader accepts only files below the script's folder, so one file is proof enough.
+    for await (const { folder, path, size, content } of readTarEntries(store, name, signal)) {
+      summary = { type: folder.startsWith('full') ? 'full' : 'incremental', date: formatListedDate(folder.slice(-15)) }
+      bytesLeft -= TAR_BLOCK_BYTES + size
+      if (bytesLeft < 0) break
+      if (!isManifestPath(path)) continue
+      const manifest = parseLegacyManifest(await readText(content(), size))
+      return { type: manifest.backup_type, date: formatListedDate(manifest.backup_date) }
+    }
+  } catch (error) {
+    if (!(error instanceof ArchiveDamageError)) throw error
+  }
+  return summary
+}
+
+/**
+ * Returns whether the old script wrote this archive. An archive of kdr begins with a manifest instead of a folder, or
+ * has a manifest file beside it.
+ */
+export const isLegacyArchive = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const file = await findLegacyFile(store, name, signal)
+  return file !== null && (await summarizeLegacyFile(store, file, signal, 0)) !== null
 }
 
 /** Splits a path such as `orders/orders-data.jsonl.gz` into the topic `orders` and the part `data.jsonl.gz`. */
@@ -273,8 +319,7 @@ const collectEntry = async (
   { path, size, content }: LegacyTarEntry,
   archive: number,
 ): Promise<void> => {
-  if (path === 'backup-manifest.json' || path === 'incremental-manifest.json')
-    texts.manifest = parseLegacyManifest(await readText(content(), size))
+  if (isManifestPath(path)) texts.manifest = parseLegacyManifest(await readText(content(), size))
   const group = /^([^/]+)-offsets\.txt$/.exec(path)?.[1]
   if (group !== undefined) texts.groups.push(parseLegacyGroup(group, await readText(content(), size)))
   const { topic = '', part } = parseTopicFilePath(path) ?? {}
@@ -297,19 +342,20 @@ export const readLegacyBackup = async (
   name: string,
   signal: AbortSignal,
 ): Promise<LegacyBackup> => {
-  const bytes = await readArchiveSize(store, name, signal)
-  if (bytes === null)
+  const stored = await findLegacyFile(store, name, signal)
+  if (stored === null)
     throw new KdrError(`${store.location}: there is no archive ${name} of the old script`, {
       code: 'no-such-backup',
       exit: 'noSuchStore',
     })
 
+  const { name: file, bytes } = stored
   const texts: LegacyContents = { manifest: null, topics: new Map(), groups: [], withRecords: [] }
   try {
-    for await (const entry of readTarEntries(store, name, signal)) await collectEntry(texts, entry, bytes)
+    for await (const entry of readTarEntries(store, file, signal)) await collectEntry(texts, entry, bytes)
     if (texts.manifest === null) throw new ArchiveDamageError('it has no manifest')
   } catch (error) {
-    throw addDamageLocation(error, toPartFileName(name))
+    throw addDamageLocation(error, file)
   }
 
   const { manifest, groups, withRecords } = texts
@@ -321,7 +367,7 @@ export const readLegacyBackup = async (
   const found = new Set(topics.map((topic) => topic.name))
   const undescribed = unique([...manifest.topics, ...withRecords]).filter((topic) => !found.has(topic))
   const unreadable = undescribed.map((topic) => `topic ${topic}: its description is missing or unreadable`)
-  return { name, bytes, manifest, topics, groups, withRecords, unreadable }
+  return { name, file, bytes, manifest, topics, groups, withRecords, unreadable }
 }
 
 interface LegacyTopicRecords {
@@ -339,17 +385,17 @@ interface LegacyTopicRecords {
  */
 export async function* streamLegacyTopics(
   store: BackupStoreReader,
-  name: string,
+  file: string,
   signal: AbortSignal,
 ): AsyncGenerator<LegacyTopicRecords> {
   const yieldedTopics = new Set<string>()
-  let where = toPartFileName(name)
+  let where = file
   try {
-    for await (const { path, content } of readTarEntries(store, name, signal)) {
+    for await (const { path, content } of readTarEntries(store, file, signal)) {
       const { topic = '', part } = parseTopicFilePath(path) ?? {}
       if (part !== 'data.jsonl.gz' || yieldedTopics.has(topic)) continue
       yieldedTopics.add(topic)
-      where = `${toPartFileName(name)}: ${topic}`
+      where = `${file}: ${topic}`
       yield { topic, records: (unreadable) => parseConsoleRecords(gunzipStream(content()), unreadable) }
     }
   } catch (error) {
@@ -360,17 +406,17 @@ export async function* streamLegacyTopics(
 /** Yields the records of one topic, in the order of the text. Throws the errors of `readLegacyBackup`. */
 export async function* streamLegacyRecords(
   store: BackupStoreReader,
-  name: string,
+  file: string,
   topic: string,
   unreadable: (line: number) => void,
   signal: AbortSignal,
 ) {
-  for await (const found of streamLegacyTopics(store, name, signal)) {
+  for await (const found of streamLegacyTopics(store, file, signal)) {
     if (found.topic !== topic) continue
     try {
       yield* found.records(unreadable)
     } catch (error) {
-      throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
+      throw addDamageLocation(error, `${file}: ${topic}`)
     }
     return
   }

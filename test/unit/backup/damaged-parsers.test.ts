@@ -129,7 +129,7 @@ describe('fuzzing an archive of the legacy backup script', () => {
     const { archive } = await openLegacyArchive(store, NAME, NO_ABORT)
     for (const partition of archive.manifest.partitions)
       for (const segment of partition.segments) await archive.segment(partition, segment, NO_ABORT)
-    for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT));
+    for await (const _ of streamLegacyRecords(store, `${NAME}.tar.gz`, 'orders', () => {}, NO_ABORT));
   }
   it("throws only kdr's own errors on a damaged tar structure", () => fuzzParser(tarOf(parts({})), readAll, own, FEW))
   it.each(Object.keys(parts({})))("throws only kdr's own errors on a damaged %s", (path) => {

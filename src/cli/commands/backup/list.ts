@@ -2,13 +2,13 @@
 // script that made backups before kdr.
 
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
-import { type ClassifiedArchives, classifyLooseArchives } from '../../../backup/legacy/loose-archives.ts'
+import { listLegacyArchives } from '../../../backup/legacy/loose-archives.ts'
 import { scanBackupStore } from '../../../backup/read/catalog.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../../backup/read/deleted-backups.ts'
 import { type BackupDamage, type ChainLinks, linkBackups } from '../../../backup/read/links.ts'
-import type { UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
+import { classifyUnlistedArchives, type UnlistedArchive } from '../../../backup/read/unlisted-archives.ts'
 import type { ExitName } from '../../../errors.ts'
-import { joinTruncatedBy } from '../../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../../judgement/findings.ts'
 import { advise, kdr, type Message } from '../../../model/advice.ts'
 import { nameBackupOfFile } from '../../../model/backup-name.ts'
 import type { StoredObject } from '../../../ports/backup-store.ts'
@@ -27,8 +27,6 @@ export const spec = defineCommand({
     'kdr backup list --store-as-of 2026-11-23T03:00:00Z',
   ],
 })
-
-const NO_LOOSE_ARCHIVES: ClassifiedArchives = { legacy: [], own: [], foreign: [] }
 
 /**
  * The note to print for each kind of archive that lacks its manifest, the file that makes a backup complete and listed.
@@ -72,8 +70,9 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const corrupt = findCorruptChains(readable, damaged, parents)
 
     // Loose archives have no manifest. They are of the old script (`legacy`), of kdr (`own`), or of something else.
-    const { legacy, own, foreign } =
-      loose.length === 0 ? NO_LOOSE_ARCHIVES : await classifyLooseArchives(store, loose, interruption.signal)
+    const unlisted = await classifyUnlistedArchives(store, loose, interruption.signal)
+    const own = unlisted.filter(({ kind }) => kind !== 'foreign')
+    const { legacy, foreign, unread } = await listLegacyArchives(store, unlisted, interruption.signal)
 
     // A backup in `corrupt` still has a readable manifest, and so gets a full row. Any other damaged backup gets a row
     // with only its name.
@@ -114,5 +113,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     }
 
     if (foreign.length > 0) note(`not listed, because kdr did not write them: ${formatObjectNames(foreign)}`)
+    if (unread.length > 0) note(`kdr cannot read ${joinTruncated(unread, 3)}, where the old script may have archives`)
     return 'ok'
   })

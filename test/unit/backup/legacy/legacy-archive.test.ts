@@ -4,7 +4,9 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { beforeEach, describe, expect, it } from 'vitest'
+import { listRebuildCandidates } from '../../../../src/backup/choose/candidates.ts'
 import { openLegacyArchive } from '../../../../src/backup/legacy/legacy-archive.ts'
+import { listLegacyArchives } from '../../../../src/backup/legacy/loose-archives.ts'
 import { isLegacyArchive, readLegacyBackup, streamLegacyRecords } from '../../../../src/backup/legacy/read-legacy.ts'
 import { findSegmentProblems } from '../../../../src/backup/verify/verify-file.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
@@ -63,7 +65,7 @@ const packed = (format = 'gnu') => {
 const recordsOf = async (store: ReturnType<typeof createMemoryStore>, name: string) => {
   const records = []
   const bad: number[] = []
-  for await (const record of streamLegacyRecords(store, NAME, name, (line) => bad.push(line), NO_ABORT))
+  for await (const record of streamLegacyRecords(store, `${NAME}.tar.gz`, name, (line) => bad.push(line), NO_ABORT))
     records.push(record)
   return { records, bad }
 }
@@ -163,7 +165,7 @@ describe('reading an archive of the legacy backup script', () => {
     let count = 0
     let most = 0
     const before = measureLiveBuffers()
-    for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT)) {
+    for await (const _ of streamLegacyRecords(store, `${NAME}.tar.gz`, 'orders', () => {}, NO_ABORT)) {
       count += 1
       if (count % 14_000 === 1000) most = Math.max(most, measureLiveBuffers() - before)
     }
@@ -214,5 +216,48 @@ describe('reading an archive of the legacy backup script', () => {
     store.objects.delete(`${NAME}.manifest.json`)
     expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(false)
     expect(await isLegacyArchive(store, 'nothing', NO_ABORT)).toBe(false)
+  })
+})
+
+describe('finding an archive of the old script', () => {
+  const storeAs = (...files: readonly string[]) => {
+    topic('orders', 'CreateTime:5\tPartition:2\tOffset:7\tkey\tvalue\n')
+    const store = packed()
+    const content = store.objects.get(`${NAME}.tar.gz`) ?? Buffer.alloc(0)
+    store.objects.clear()
+    for (const file of files) store.objects.set(file, content)
+    return store
+  }
+
+  it.each([
+    ['latest_backup.tar.gz', 'latest_backup'],
+    ['copy.tgz', 'copy.tgz'],
+    [`full-backups/${NAME}.tar.gz`, NAME],
+    ['incremental-backups/incremental_backup_20300101_000000.tar.gz', 'incremental_backup_20300101_000000'],
+  ])('opens %s, with the type and the date of its manifest', async (file, name) => {
+    const store = storeAs(file)
+    expect(await isLegacyArchive(store, name, NO_ABORT)).toBe(true)
+    const { manifest } = (await openLegacyArchive(store, name, NO_ABORT)).archive
+    expect(manifest).toMatchObject({ backup_type: 'full', backup_date: '2025-01-02T03:04:05.000Z', topics: ['orders'] })
+  })
+
+  it("lists the archives in the script's folders by their contents, and names the other files", async () => {
+    const store = storeAs('full-backups/full_backup_20300101_000000.tar.gz')
+    store.objects.set('full-backups/notes.txt', Buffer.from('no archive'))
+    expect(await listLegacyArchives(store, [], NO_ABORT)).toMatchObject({
+      legacy: [{ name: 'full_backup_20300101_000000', type: 'full', date: '2025-01-02T03:04:05Z' }],
+      foreign: [{ name: 'full-backups/notes.txt' }],
+      unread: [],
+    })
+  })
+
+  it('offers it to a rebuild only if kdr has no backup of its own, or the operator names it', async () => {
+    const store = storeAs('latest_backup.tar.gz')
+    const list = async (named?: string) => (await listRebuildCandidates(store, NO_ABORT, named)).map(({ name }) => name)
+    expect(await list()).toEqual(['latest_backup'])
+    await writeSampleArchive({ store, name: NAME })
+    expect(await list()).toHaveLength(1)
+    expect(await list()).not.toContain('latest_backup')
+    expect(await list('latest_backup')).toContain('latest_backup')
   })
 })

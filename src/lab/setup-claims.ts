@@ -11,6 +11,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs'
+import { createServer, type Server } from 'node:net'
 import { tmpdir } from 'node:os'
 import { basename, dirname, join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
@@ -19,7 +20,7 @@ import { advise, kdr } from '../model/advice.ts'
 import type { LabProfile, LabService, LabStandbyOptions, LabVersion } from '../model/lab.ts'
 import type { LabTask } from './kafka-runtime.ts'
 import { probeLoopbackPort } from './probe.ts'
-import type { LabControllerMode } from './properties.ts'
+import { LAB_LOOPBACK, type LabControllerMode } from './properties.ts'
 
 export interface LabUpOptions extends LabTask {
   readonly name: string
@@ -142,8 +143,9 @@ export const setUpOrRollBack = (
     throw error
   })
 
-// Finds a block of free ports for a lab and claims it for this user on this machine, so that two labs
-// that start at the same time choose different ports, even with different homes.
+// Finds a block of free ports for a lab and claims it, so that two labs that start at the same time choose different
+// ports. A file claims the block among this user's labs, for as long as the lab exists. Other users cannot see that
+// file, so kdr also listens on a marker port of the block until it exits. By then the lab uses its ports.
 
 /** Below the range from which systems assign ports (32768 and up on Linux, 49152 on macOS). */
 const FIRST_PORT = 19_000
@@ -195,6 +197,26 @@ const tryClaim = (file: string, lab: string): boolean => {
   }
 }
 
+/** The marker ports on which this process listens, by the file of their claim. */
+const markers = new Map<string, Server>()
+
+/** Listens on the marker port of a block, and returns false if it is taken. They lie just below the first block. */
+const tryMarker = (claim: string, base: number): Promise<boolean> =>
+  new Promise((resolve) => {
+    const server = createServer((socket) => socket.destroy()).once('error', () => resolve(false))
+    const port = FIRST_PORT - 1 - (base - FIRST_PORT) / PORTS_PER_BLOCK
+    server.unref().listen({ port, host: LAB_LOOPBACK, exclusive: true }, () => {
+      markers.set(claim, server)
+      resolve(true)
+    })
+  })
+
+const dropClaim = (claim: string): void => {
+  markers.get(claim)?.close()
+  markers.delete(claim)
+  rmSync(claim, { force: true })
+}
+
 /**
  * Claims a block of ports for the lab in the folder `lab`, and returns its first port. Every port at one of the
  * `offsets` from there is free. Throws `no-free-ports`.
@@ -203,9 +225,10 @@ export const claimLabPorts = async (lab: string, offsets: readonly number[]): Pr
   for (let base = FIRST_PORT; base < LAST_PORT; base += PORTS_PER_BLOCK) {
     // Another kdr removes the folder when it releases the last claim, which may happen during this loop.
     mkdirSync(getClaimsFolder(), { recursive: true, mode: 0o700 })
-    if (!tryClaim(join(getClaimsFolder(), String(base)), lab)) continue
-    if (await arePortsFree(offsets.map((offset) => base + offset))) return base
-    rmSync(join(getClaimsFolder(), String(base)), { force: true })
+    const claim = join(getClaimsFolder(), String(base))
+    if (!tryClaim(claim, lab)) continue
+    if ((await tryMarker(claim, base)) && (await arePortsFree(offsets.map((offset) => base + offset)))) return base
+    dropClaim(claim)
   }
   const hint = advise`Take a lab down: ${kdr('lab', 'status')}, ${kdr('lab', 'down', '--name', 'NAME')}`
   throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, {
@@ -219,7 +242,7 @@ export const releaseLabPorts = (lab: string): void => {
   if (!existsSync(getClaimsFolder())) return
   for (const name of readdirSync(getClaimsFolder())) {
     const file = join(getClaimsFolder(), name)
-    if (readClaim(file)?.lab === lab) rmSync(file, { force: true })
+    if (readClaim(file)?.lab === lab) dropClaim(file)
   }
   try {
     // This removes only an empty folder, so the claim that another kdr is writing just now stays.

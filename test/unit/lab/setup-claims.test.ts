@@ -32,6 +32,12 @@ it('gives each lab its own block of ports, even concurrently, and reuses a relea
   expect(existsSync(join(temporary, `kdr-ports-${process.getuid?.()}`))).toBe(false)
 })
 
+it('gives another block to a lab that cannot see the claims of the first, as that of another user', async () => {
+  const first = await claimLabPorts(lab('a'), [1])
+  process.env.TMPDIR = lab('other-user')
+  expect(await claimLabPorts(lab('b'), [1])).not.toBe(first)
+})
+
 it('skips a block of ports in which one port is in use', async () => {
   const first = await claimLabPorts(lab('a'), [3])
   releaseLabPorts(lab('a'))

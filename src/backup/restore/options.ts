@@ -4,9 +4,9 @@
 //
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
-import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
+import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
@@ -106,6 +106,16 @@ export interface RestorePodOptions {
   /** The value of --mesh, which says whether the pods get the sidecar of a service mesh. */
   readonly mesh?: string
 }
+
+/** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
+type StoreOption = 'store' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
+type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery'
+
+// Every other option needs a row in the table of flags.
+RESTORE_OPTIONS satisfies Record<
+  Exclude<keyof (RestoreOptions & RestorePodOptions), StoreOption | CallerOption>,
+  unknown
+>
 
 /** The options to restore a backup completely and unchanged. */
 export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 'topics'> = {
@@ -226,8 +236,8 @@ export const adviseOnForeignRecords = (): Message =>
 /**
  * Returns the command that turns retention on again for all topics on which the restore of this backup has left it off.
  */
-export const formatRetentionCommand = ({ name, toTime }: Pick<RestoreOptions, 'name' | 'toTime'>): Message =>
-  kdr('backup', 'restore', name, 'retention', ...(toTime === null ? [] : ['--to-time', formatInstant(toTime)]))
+export const formatRetentionCommand = (options: Pick<RestoreOptions, 'name' | 'toTime'>): Message =>
+  kdr('backup', 'restore', options.name, 'retention', ...formatRestoreFlag(options, 'toTime'))
 
 /** Returns the command that restores these topics from the same backup, and with the same choices. */
 export const formatRestoreOfTopics = (
@@ -236,18 +246,10 @@ export const formatRestoreOfTopics = (
   globs: readonly string[],
   ...more: readonly string[]
 ): Message => {
-  const { name, store, topicPrefix, toTime, offsets } = options
-  const flags = compact([
-    ...globs.map((glob) => ['--topic', glob]),
-    topicPrefix !== null && ['--topic-prefix', topicPrefix],
-    toTime !== null && ['--to-time', formatInstant(toTime)],
-    offsets !== 'auto' && ['--offsets', offsets],
-    options.retainedOnly && ['--retained-only'],
-    options.acceptLossy && ['--lossy'],
-    !options.groups && ['--no-groups'],
-    more,
-  ])
-  return kdr('backup', 'restore', name, what, ...flags.flat(), '--store', store)
+  const flags = ['topics' as const, ...listRestoreOptions(({ advice }) => advice === 'always')]
+    .filter((name) => readFlagValue(options, name) !== readFlagValue(DEFAULT_RESTORE_OPTIONS, name))
+    .flatMap((name) => formatRestoreFlag({ ...options, topics: globs }, name))
+  return kdr('backup', 'restore', options.name, what, ...flags, ...more, '--store', options.store)
 }
 
 export interface NotRestoredItem {

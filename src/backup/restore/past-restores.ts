@@ -8,9 +8,10 @@ import { isRunFinal } from '../../engine/run-state.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { toSharedIdentity } from '../../model/node.ts'
+import { formatRestoreFlag, getRestoreFlag, RECORD_OPTIONS } from '../../model/restore-flags.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
 import type { RunStore } from '../../ports/run-store.ts'
-import { formatInstant, type Instant, parseInstant } from '../../units.ts'
+import { type Instant, parseInstant } from '../../units.ts'
 import { RESTORE_KINDS, type RecordChoices, type RestoreRun, readRestoreRuns } from './restore-run.ts'
 
 export interface PastRestore extends RestoreRun {
@@ -31,17 +32,17 @@ const isSameBackup = (a: RecordChoices, b: RecordChoices): boolean =>
     ? a.digests.some((digest) => b.digests.includes(digest))
     : a.backup === b.backup
 
-const describeTime = ({ toTime }: RecordChoices): string =>
-  toTime === null ? 'no --to-time' : `--to-time ${formatInstant(toTime)}`
-const describeRetained = ({ retainedOnly }: RecordChoices): string => `${retainedOnly ? '' : 'no '}--retained-only`
+/** For each option that chooses records, apart from the backup: a function that says how a restore has set it. */
+const OTHER_RECORD_CHOICES = RECORD_OPTIONS.filter((name) => name !== 'name').map(
+  (name) => (choices: RecordChoices) => formatRestoreFlag(choices, name).join(' ') || `no ${getRestoreFlag(name)}`,
+)
 const describeBackup = ({ backup }: RecordChoices): string => (backup === null ? 'no backup' : `the backup ${backup}`)
 
 /** Lists each choice in which two restores differ, as the earlier one made it and as the later one does. */
 export const compareChoices = (earlier: RecordChoices, later: RecordChoices): readonly (readonly [string, string])[] =>
   compact([
     !isSameBackup(earlier, later) && describeBackup,
-    earlier.toTime !== later.toTime && describeTime,
-    earlier.retainedOnly !== later.retainedOnly && describeRetained,
+    ...OTHER_RECORD_CHOICES.filter((describe) => describe(earlier) !== describe(later)),
     // Only the recovery of a topic, which has no digests, would bring these records back.
     earlier.hasSavedRecords &&
       later.digests.length > 0 &&

@@ -4,10 +4,11 @@
 // A change whose intent has no result counts as made, because it may have happened. So a caller must compare a topic
 // with the cluster (`matchRunTopic`) before it relies on it.
 
-import { isPlainObject, unique } from '../../collections.ts'
+import { isPlainObject, pick, unique } from '../../collections.ts'
 import type { JournalLine } from '../../engine/journal.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { listOpenings } from '../../engine/run-state.ts'
+import { RECORD_OPTIONS, type RecordOptionName } from '../../model/restore-flags.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_STEP_ID, type RestoreOptions } from './options.ts'
@@ -46,25 +47,19 @@ export interface RunTopic {
 }
 
 /** The choices that decide which records a restore loads into a topic. */
-export interface RecordChoices {
+export interface RecordChoices extends Pick<RestoreOptions, Exclude<RecordOptionName, 'name'>> {
   /** Null for the recovery of a topic that needs only the topic's own saved copy. */
   readonly backup: string | null
   /** The digests that stand for the backup. The recovery of a topic has none, so it is compared by the name. */
   readonly digests: readonly string[]
-  readonly toTime: Instant | null
-  readonly retainedOnly: boolean
   /** Whether the recovery of a topic adds records from other copies of the topic to those of the backup. */
   readonly hasSavedRecords: boolean
 }
 
-export const toRecordChoices = (
-  { name, toTime, retainedOnly }: Pick<RestoreOptions, 'name' | 'toTime' | 'retainedOnly'>,
-  more: Partial<RecordChoices>,
-): RecordChoices => ({
-  backup: name,
+export const toRecordChoices = (options: RestoreOptions, more: Partial<RecordChoices>): RecordChoices => ({
+  ...pick(options, RECORD_OPTIONS),
+  backup: options.name,
   digests: [],
-  toTime,
-  retainedOnly: retainedOnly === true,
   hasSavedRecords: false,
   ...more,
 })

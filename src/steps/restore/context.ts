@@ -18,7 +18,7 @@ import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import type { StageIdPrefix } from '../../backup/restore/step-ids.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listExcludedTopics, listRestoreTargetNames } from '../../backup/topic-selection.ts'
-import { compact, sumBy } from '../../collections.ts'
+import { compact, pick, sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -35,6 +35,7 @@ import {
 import { findTopicId } from '../../model/facts.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
+import { RECORD_OPTIONS } from '../../model/restore-flags.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -112,7 +113,7 @@ export const protectStep = <T>({ protection }: Pick<RestoreContext, 'protection'
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
-    const key = JSON.stringify([options.name, options.earlier, options.toTime, options.topics, options.retainedOnly])
+    const key = JSON.stringify(pick(options, [...RECORD_OPTIONS, 'earlier', 'topics']))
     const cached = opened.get(key)
     if (cached !== undefined) return cached
 

@@ -11,6 +11,7 @@ import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { getRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../../model/restore-flags.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import type { Flag, FlagTable } from '../../flags.ts'
@@ -26,8 +27,11 @@ const FIRST_COMMANDS = [recoverSpec, restoreSpec, failoverSpec, failbackSpec, ab
 /** The flags of dry runs, which cannot be resumed. */
 const REHEARSAL_FLAGS = ['dry-run', 'assume-failure']
 
-/** The flags that choose records. A restore with other values refuses to build on an unfinished one. */
-const RECORD_FLAGS = ['backup', 'to-time', 'retained-only', 'exclude-topic', 'offsets']
+// The commands declare each flag of the table of restore options.
+RESTORE_OPTIONS satisfies Record<string, { flag: keyof (typeof recoverSpec.flags & typeof restoreSpec.flags) }>
+
+/** A restore with other values of these flags refuses to build on an unfinished one. */
+const RECORD_FLAGS = listRestoreOptions(({ chooses }) => chooses).map(getRestoreFlag)
 
 /** Returns the long name of a flag: `to-time` for `--to-time <time>`. */
 const getLongName = (syntax: string): string => /--([\w-]+)/.exec(syntax)?.[1] ?? syntax
@@ -85,43 +89,20 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
   const all = decodeJournalValue(options) as Partial<RecoveryOptions & RestoreOptions & PairRunOptions>
   const { rebuild, data } = all
   // A rebuild has the options of its restore in `rebuild.backup`. A plain restore has them at the top level.
-  const restore: Partial<RestoreOptions> = rebuild?.backup ?? all
-  const { pods } = restore
+  const restore = data ? { ...data, name: data.backup } : (rebuild?.backup ?? all)
+  const values = listRestoreOptions().map((name) => [getLongName(getRestoreFlag(name)), readFlagValue(restore, name)])
 
   return {
+    ...Object.fromEntries(values),
     broker: all.broker,
     'if-needed': all.ifNeeded,
     gone: [...(all.gone ?? []), ...(rebuild?.goneNodes ?? [])],
     schemas: all.schemas?.path,
     snapshot: all.snapshot?.paths.join(),
     group: scenario === 'offsets' ? data?.name : undefined,
-    backup: data?.backup ?? rebuild?.backup?.name,
-    'to-time': data?.toTime ?? restore.toTime,
-    'retained-only': data?.retainedOnly ?? restore.retainedOnly,
-    'restore-retention': restore.restoreRetention,
-    'no-fence': restore.fence === false,
     // Any rebuild of a lost cluster accepts this flag, even if it did not begin with it.
     'connect-stopped': rebuild !== undefined,
-    topic: restore.topics,
-    'topic-prefix': restore.topicPrefix,
-    first: restore.first,
-    'exclude-topic': restore.excludeTopics,
-    existing: restore.existing,
-    offsets: restore.offsets,
-    'replication-factor': restore.replicationFactor,
-    rate: restore.bytesPerSecond,
-    'verify-first': restore.verifyFirst,
-    lossy: restore.acceptLossy,
-    'no-groups': restore.groups === false,
-    shard: restore.shards && { shard: 1, of: restore.shards },
-    'in-cluster': pods !== undefined,
-    workers: pods?.workers,
-    image: pods?.image,
-    secret: pods?.secret,
-    claim: pods?.claim,
-    'run-as': pods?.runAs,
-    'cpu-limit': pods?.cpuLimit,
-    mesh: pods?.mesh,
+    shard: all.shards && { shard: 1, of: all.shards },
     planned: scenario === 'failover-planned',
     replay: scenario === 'failback' && all.replay === true,
     'no-replay': scenario === 'failback' && all.replay === false,
@@ -149,7 +130,7 @@ export const requireSameFlags = (
     if (isSameValue(value, before?.value) || isSameValue(value, deriveFlagValues(started)[name])) continue
 
     const difference = before === undefined ? `did not begin with ${text}` : `began with ${before.text}, not ${text}`
-    const needsAbandon = RECORD_FLAGS.includes(name) && RESTORE_KINDS.some((kind) => kind === started.scenario)
+    const needsAbandon = RECORD_FLAGS.includes(`--${name}`) && RESTORE_KINDS.some((kind) => kind === started.scenario)
     const first = needsAbandon ? advise`run ${kdr('runs', 'abandon', started.run, '--topics', 'delete')}, then ` : ''
     throw usageError(
       `run ${started.run} ${difference}, and a resume cannot change the options of its run`,

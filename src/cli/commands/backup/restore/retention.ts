@@ -5,6 +5,7 @@
 // restored. If it was left off for some topics, this command turns it on again.
 import type { RestoreOptions } from '../../../../backup/restore/options.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
+import { getRestoreFlag, listRestoreOptions } from '../../../../model/restore-flags.ts'
 import { buildRetentionRunbook } from '../../../../scenarios/restore-retention.ts'
 import { type ApprovalOptions, toFlagName } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
@@ -12,14 +13,13 @@ import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../../run/s
 import type { ResumedRun } from '../../../run/team-deps.ts'
 import { createLazyArchiveSource } from '../../../wiring/backup-store.ts'
 import { withWorld } from '../../../wiring/world.ts'
-import { RESTORE_FLAG_NAMES } from './flags.ts'
 
 /**
  * Throws a usage error if a flag for loading records was given, because it would have no effect here. In particular,
  * the operator might wrongly expect --exclude-topic to protect a topic from retention.
  */
 export const rejectLoadFlags = (given: object): void => {
-  const loadFlags = [...RESTORE_FLAG_NAMES, '--retained-only', '--shard']
+  const loadFlags = listRestoreOptions(({ needsLoad }) => needsLoad).map(getRestoreFlag)
   const stray = Object.keys(given)
     .map(toFlagName)
     .find((flag) => loadFlags.includes(flag))

@@ -8,6 +8,7 @@ import type { ShardedLoadPlan } from '../../../../backup/restore/shard-markers.t
 import { pick } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { type Spelt, spellCommands } from '../../../../model/advice.ts'
+import { getRestoreFlag, listRestoreOptions, readFlagValue } from '../../../../model/restore-flags.ts'
 import type { Survey } from '../../../../model/survey.ts'
 import type { World } from '../../../../operations/world.ts'
 import type { Clock } from '../../../../ports/clock.ts'
@@ -32,27 +33,18 @@ type RestoreShardInvocation = Invocation<CommonOptions & { readonly dryRun?: boo
 /** How long a shard waits for the coordinator, which may first have to verify the whole backup. */
 const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
 
-/** The options that change what is loaded, with their flags. */
-const LOAD_OPTION_FLAGS = {
-  topics: '--topic',
-  excludeTopics: '--exclude-topic',
-  topicPrefix: '--topic-prefix',
-  toTime: '--to-time',
-  retainedOnly: '--retained-only',
-  offsets: '--offsets',
-} as const
-
 /**
  * Returns why this shard's command does not fit the coordinator's restore, or null if it fits. The command may leave
  * out flags, but must not give them other values.
  */
 export const describeRestoreMismatch = (requested: RestoreOptions, coordinated: RestoreOptions): string | null => {
   if (requested.name !== 'latest' && requested.name !== coordinated.name) return `it restores ${coordinated.name}`
-  const defaults: Partial<RestoreOptions> = { ...DEFAULT_RESTORE_OPTIONS, topics: [] }
-  for (const [key, flag] of Object.entries(LOAD_OPTION_FLAGS) as [keyof typeof LOAD_OPTION_FLAGS, string][])
-    if (!isDeepStrictEqual(requested[key], defaults[key]) && !isDeepStrictEqual(requested[key], coordinated[key]))
-      return `its ${flag} is not the same`
-  return null
+  const differing = listRestoreOptions(({ workers }) => workers).find((name) =>
+    [{ ...DEFAULT_RESTORE_OPTIONS, topics: [] }, coordinated].every(
+      (other) => !isDeepStrictEqual(readFlagValue(requested, name), readFlagValue(other, name)),
+    ),
+  )
+  return differing === undefined ? null : `its ${getRestoreFlag(differing)} is not the same`
 }
 
 /**

@@ -12,6 +12,10 @@ export interface AdvisedCommand {
    * advice (`AdviceRecord`) uses this.
    */
   readonly isNext?: true
+  /** The operator's flags that the command repeats. Until they are set, they come from the typed command. */
+  readonly choices?: readonly string[]
+  /** The operator's flags that the advice means to leave out. Its text must say so. */
+  readonly omits?: readonly string[]
 }
 
 export type TextPart = string | AdvisedCommand

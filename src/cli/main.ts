@@ -3,7 +3,6 @@ import { type Command, CommanderError } from 'commander'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, usageError } from '../errors.ts'
 import { formatKdrCommand, spellCommands } from '../model/advice.ts'
-import { pickRebuildFlags } from '../model/kdr-command.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { readRequestedCluster } from './invocation.ts'
@@ -112,7 +111,7 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     refineSelection(terminal, {
       ...pick(options, ['config', 'store', 'storeAsOf', 'deployment', 'timeout']),
       cluster: readRequestedCluster(invocation),
-      rebuildFlags: pickRebuildFlags(invocation.argv),
+      typed: invocation.argv,
     })
     exitCode = EXIT_CODES[await run(invocation)].code
   })

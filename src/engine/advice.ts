@@ -26,6 +26,7 @@ import {
 } from '../model/advice.ts'
 import { MACHINE_FLAGS, omitBrokerFlags, omitFlags, splitShellWords } from '../model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS, nameNextCommand, needsServerRepair, type Survey } from '../model/survey.ts'
+import { keepChoices } from '../model/typed-command.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import { ApprovalMissingError, joinGrantFlags } from './approval.ts'
 import type { RunContext } from './context.ts'
@@ -182,19 +183,18 @@ const SELECTING_FLAGS = [...MACHINE_FLAGS, '--cluster', '--store', '--timeout', 
  * Tells whether the advised command is the one that is running now. `resumed` is the id of the run that this process
  * has resumed, if any.
  */
-const isOwnCommand = (
-  { scenario, options, typed }: AdviceDeps,
-  { words }: AdvisedCommand,
-  resumed: string | null,
-): boolean => {
-  const advised = omitFlags(words, SELECTING_FLAGS)
+const isOwnCommand = ({ scenario, options, typed }: AdviceDeps, command: AdvisedCommand, resumed: string | null) => {
+  const advised = omitFlags(command.words, SELECTING_FLAGS)
   if (resumed !== null) return ['runs resume', `runs resume ${resumed}`].includes(advised.join(' '))
-  const typedWords = omitFlags(typed?.words ?? [], SELECTING_FLAGS).filter(
-    (word) => !['--dry-run', '-n', '-v'].includes(word),
+  const { words, choices = [] } = keepChoices(command, typed?.words)
+  const [repeated, typedWords] = [[...words, ...choices], typed?.words ?? []].map((all) =>
+    omitFlags(all, SELECTING_FLAGS).filter((word) => !['--dry-run', '-n', '-v'].includes(word)),
   )
-  // A further flag, such as --gone, makes it a different command.
-  const isPlainRecovery = advised[0] === 'recover' && omitBrokerFlags(advised).length === 2
-  return advised.join() === typedWords.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
+  // A further flag, such as --gone, makes it a different command. So does a flag that the advice leaves out.
+  const isPlainRecovery = advised[0] === 'recover' && omitBrokerFlags(advised).length === 2 && !command.omits
+  return (
+    repeated?.join() === typedWords?.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
+  )
 }
 
 /**
@@ -271,8 +271,6 @@ export const concludeAdvice = (context: RunContext, end: JudgedRun, error: unkno
       : null
   const { hint, advice } = approval ?? { hint: runHint, advice: runHint === null ? null : toAdviceRecord(runHint) }
 
-  // A failover works on two clusters, so its advice stores the flags that select the cluster together with each
-  // command.
-  const isFailover = deps.selection?.cluster?.pair !== undefined
-  return { hint, advice: advice !== null && isFailover ? pinAdvice(advice, deps.selection) : advice }
+  // A failover works on two clusters, so its advice also stores the flags that select the cluster.
+  return { hint, advice: advice && pinAdvice(advice, deps.selection, deps.selection?.cluster?.pair !== undefined) }
 }

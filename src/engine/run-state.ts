@@ -38,6 +38,8 @@ export interface PastStep {
 export interface RunState
   extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest' | 'ownSteps'> {
   readonly location?: PlatformLocation | undefined
+  /** The words of the command that began the run, if the journal has them. */
+  readonly command?: readonly string[] | undefined
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
   /** Keys of the steps that were ever done, or had nothing to do. */
@@ -135,6 +137,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     scenario,
     identity,
     location: readRunLocation(first),
+    command: first.command,
     cluster,
     options,
     planDigest,

@@ -259,7 +259,8 @@ const resumeRun = async <Options>(
   )
   const { ownSteps, notes } = reconcileOwnSteps(past.ownSteps ?? [], given.ownSteps)
   requireAnsweredSteps(ownSteps)
-  const deps = { ...given, options, ownSteps } as unknown as RunDeps<never>
+  const selection = { ...given.selection, typed: past.command }
+  const deps = { ...given, options, ownSteps, selection } as unknown as RunDeps<never>
 
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (!isSameCluster(target, past.identity)) {

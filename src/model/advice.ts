@@ -14,7 +14,7 @@
 //
 // In the names here, a "message" is either a plain string or advice. Its `parts` are strings and kdr commands, and its
 // `layout` is the same list with the commands of other tools kept apart. The `selection` has the operator's flags.
-import { isPlainObject } from '../collections.ts'
+import { isPlainObject, pick } from '../collections.ts'
 import type {
   Advice,
   AdviceFields,
@@ -35,6 +35,7 @@ import {
   spellCommand,
 } from './kdr-command.ts'
 import { isUnknownBecause, type Known } from './known.ts'
+import { keepChoices } from './typed-command.ts'
 
 export type { Advice, Message }
 
@@ -194,6 +195,10 @@ export const kdr = (...command: KdrCommand): Advice => formatKdrCommand(command.
 /** Builds a command for the named cluster instead of the selected one, such as the other side of a failover. */
 export const kdrOn = (name: string, ...command: KdrCommand): Advice => formatKdrCommand(command.map(String), { name })
 
+/** Builds a repetition of the operator's command that leaves out one of its flags. The text around it must say so. */
+export const kdrWithout = (flag: string, ...command: KdrCommand): Advice =>
+  adviseCommand({ words: command.map(String), omits: [flag] })
+
 /** Builds a command for `advise`, and marks it as the next one. It must need no repair and no decision before it. */
 export const kdrNext = (...command: KdrCommand): NextPart => asNext(kdr(...command))
 
@@ -284,14 +289,14 @@ export const advisesCommand = (advice: AdviceRecord | null, ...words: readonly s
   words.every((word, at) => advice?.command?.words[at] === word)
 
 /**
- * Writes the current flags into the commands of the advice. Normally the reader of a journal adds them, but that is
- * impossible for a run that is not about one cluster: a failover, a failback, or a run on a backup store.
+ * Writes into the commands of the advice what a reader of the journal cannot add: the operator's choices. With
+ * `pinsCluster`, it writes all flags into them. That is for a run that is not about one cluster: a failover, a failback,
+ * or a run on a backup store.
  */
-export const pinAdvice = ({ command, text }: AdviceRecord, selection: CommandSelection | undefined): AdviceRecord => {
-  const pin = (each: AdvisedCommand): AdvisedCommand => ({
-    ...each,
-    words: resolveCommand(each, selection),
-    hasCluster: true,
-  })
+export const pinAdvice = ({ command, text }: AdviceRecord, selection?: CommandSelection, pinsCluster = true) => {
+  const pin = (each: AdvisedCommand): AdvisedCommand =>
+    pinsCluster
+      ? { ...pick(each, ['isNext', 'omits']), words: resolveCommand(each, selection), hasCluster: true }
+      : keepChoices(each, selection?.typed)
   return { command: command && pin(command), text: text.map((part) => (isCommandPart(part) ? pin(part) : part)) }
 }

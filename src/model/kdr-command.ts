@@ -4,6 +4,7 @@
 import type { AdvisedCommand } from '../message.ts'
 import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { shellQuote } from './escaping.ts'
+import { keepChoices } from './typed-command.ts'
 
 /**
  * Names a part of the selection that a command accepts. `cluster` means all flags that name a cluster, and `name` means
@@ -88,10 +89,8 @@ export interface CommandSelection {
   readonly deployment?: readonly string[] | undefined
   readonly storeAsOf?: Instant | undefined
   readonly timeout?: Millis | undefined
-  /**
-   * The flags with which the operator has chosen what `kdr recover complete-loss` restores, such as `--backup NAME`.
-   */
-  readonly rebuildFlags?: readonly string[] | undefined
+  /** The words of the operator's command, or of the one that began a resumed run. A repetition keeps their choices. */
+  readonly typed?: readonly string[] | undefined
 }
 
 const findSelectors = (words: readonly string[]): readonly Selector[] => {
@@ -116,44 +115,6 @@ export const omitFlags = (words: readonly string[], flags: readonly string[]): r
 export const omitBrokerFlags = (words: readonly string[]): readonly string[] =>
   omitFlags(words, ['--broker']).filter((word) => word !== '--if-needed')
 
-const REBUILD_VALUE_FLAGS = [
-  '--backup',
-  '--to-time',
-  '--first',
-  '--exclude-topic',
-  '--offsets',
-  '--replication-factor',
-  '--rate',
-  '--workers',
-  '--image',
-]
-const REBUILD_SWITCHES = [
-  '--retained-only',
-  '--restore-retention',
-  '--verify-first',
-  '--in-cluster',
-  '--no-fence',
-  '--connect-stopped',
-  '--dry-run',
-  '-n',
-]
-
-/**
- * Picks the `rebuildFlags` from a command line. The list is empty unless the command is `kdr recover complete-loss`.
- */
-export const pickRebuildFlags = (argv: readonly string[]): readonly string[] =>
-  argv.includes('recover') && argv.includes('complete-loss')
-    ? argv.filter(
-        (word, at) =>
-          [...REBUILD_VALUE_FLAGS, ...REBUILD_SWITCHES].includes(word.replace(/=.*/s, '')) ||
-          REBUILD_VALUE_FLAGS.includes(argv[at - 1] ?? ''),
-      )
-    : []
-
-/** Whether the words are `recover complete-loss --gone` with its list of lost nodes, and no other flag. */
-const isGoneCommand = (words: readonly string[]): boolean =>
-  words.length === 4 && words.slice(0, 3).join(' ') === 'recover complete-loss --gone'
-
 /** Returns the flags that make this command work on the selected cluster. The list is empty if it needs none. */
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)
@@ -172,9 +133,13 @@ const formatTimeout = (timeout: Millis): string =>
 /**
  * Adds the flags of the operator's selection to the words of a command. The selected cluster replaces a `--cluster`
  * among the words, which has the platform's name for the cluster and not the operator's. Any other flag among the words
- * wins over the selection.
+ * wins over the selection. The `choices` come right after the cluster.
  */
-export const addSelection = (words: readonly string[], selection: CommandSelection | undefined): readonly string[] => {
+export const addSelection = (
+  words: readonly string[],
+  selection?: CommandSelection,
+  choices: readonly string[] = [],
+) => {
   const cluster = selection?.cluster
   const selectors = findSelectors(words)
   const clusterFlags = cluster === undefined ? [] : listClusterFlags(words, cluster)
@@ -183,7 +148,7 @@ export const addSelection = (words: readonly string[], selection: CommandSelecti
     value === undefined || !selectors.includes(name) || words.includes(`--${name}`) ? [] : [`--${name}`, value]
   return [
     ...(clusterFlagIndex < 0 ? [...words, ...clusterFlags] : words.toSpliced(clusterFlagIndex, 2, ...clusterFlags)),
-    ...((isGoneCommand(omitFlags(words, ['--cluster'])) && selection?.rebuildFlags) || []),
+    ...choices,
     ...toFlag('config', selection?.config ?? (words[0] === 'runs' ? undefined : selection?.cluster?.config)),
     ...toFlag('store', selection?.store),
     ...(selection?.deployment ?? []).flatMap((path) => toFlag('deployment', path)),
@@ -206,14 +171,14 @@ export const chooseLongerTimeout = (current: Millis = 0): readonly string[] => {
  * (`hasCluster`), the selected one is not added. The advice to try a longer timeout gets one that is longer than the
  * operator's.
  */
-export const resolveCommand = (
-  { words, hasCluster }: AdvisedCommand,
-  selection?: CommandSelection,
-): readonly string[] =>
-  addSelection(
+export const resolveCommand = (command: AdvisedCommand, selection?: CommandSelection): readonly string[] => {
+  const { words, hasCluster, choices } = keepChoices(command, selection?.typed)
+  return addSelection(
     words.join() === chooseLongerTimeout().join() ? chooseLongerTimeout(selection?.timeout) : words,
     hasCluster ? { ...selection, cluster: { name: undefined, config: selection?.cluster?.config } } : selection,
+    choices,
   )
+}
 
 const toShellLine = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
 

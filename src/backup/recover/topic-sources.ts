@@ -10,7 +10,7 @@
 // backup, the saved copy. An incident is a series of deletions and recreations, each within a day of the one before.
 
 import { compact } from '../../collections.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
 import { findClusterBackup } from '../choose/latest.ts'
@@ -343,7 +343,7 @@ const hasRecordsFromBefore = async (
 
 const explainUnfinishedRecovery = (topic: string): SearchResult => ({
   blocked: `a recovery of ${topic} has not finished: --to-time would mix up its parts`,
-  hint: advise`finish it first, with ${kdr('recover', 'topic', topic)}`,
+  hint: advise`finish it first, with ${kdrWithout('--to-time', 'recover', 'topic', topic)}`,
 })
 
 /** Chooses the sources for --to-time, or returns null if the topic has no incarnation. */

@@ -4,7 +4,7 @@
 // nodes.
 
 import { compact } from '../../collections.ts'
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { isStrayFolder, METADATA_LOG_DIR } from '../../model/disks.ts'
 import { hasFacts, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
@@ -143,7 +143,7 @@ const adviseOnKraftMetadata = (): Message =>
     When the epoch of the empty controllers reaches the old one, the brokers exit`
 const adviseOnZooKeeperMetadata = (): Message =>
   advise`restart no broker. Back up the cluster if brokers still serve (${kdr('backup', 'create')}). Stop every ZooKeeper server.
-    Attach their old disks and run ${kdr('recover', 'zookeeper')},
+    Attach their old disks and run ${kdrWithout('--snapshot', 'recover', 'zookeeper')},
     or else move version-2 aside on each and run ${kdr('recover', 'zookeeper', '--snapshot', 'COPY')}.
     If there is no copy, keep the disks of the brokers, and restore a backup into a new cluster`
 

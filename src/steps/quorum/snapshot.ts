@@ -18,7 +18,7 @@ import {
   type ZooKeeperMetadata,
 } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { advise, kdrWithout } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
@@ -297,7 +297,7 @@ const allDisksBlankGuard: Guard<unknown> = defineGuard({
           BLANK_DISK_GUARD,
           because,
           names,
-          advise`run ${kdr('recover', 'zookeeper')} without --snapshot: it starts the node with its own data`,
+          advise`run ${kdrWithout('--snapshot', 'recover', 'zookeeper')} without --snapshot: it starts the node with its own data`,
         )
   },
 })

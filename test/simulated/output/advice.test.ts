@@ -1,6 +1,6 @@
 // Every command that kdr prints about a cluster parses, and selects that cluster although the configuration has another
-// default. After a refusal the advice is the diagnosis's. Each fault meets the diagnosis and two scenarios in turn;
-// KDR_PAIRS=all gives it all of them.
+// default. After a refusal the advice is the diagnosis's, and a repetition keeps the operator's choices. Each fault
+// meets the diagnosis and two scenarios in turn; KDR_PAIRS=all gives it all of them.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
@@ -8,18 +8,15 @@ import type { Invocation } from '../../../src/cli/invocation.ts'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { resolveScenario, validateScenarioFlags } from '../../../src/cli/run/scenario.ts'
 import { selectCluster } from '../../../src/cli/wiring/select-cluster.ts'
-import { mapStrings } from '../../../src/engine/journal-values.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { inspect } from '../../../src/engine/step.ts'
 import { onKdrError } from '../../../src/errors.ts'
-import { spellCommands } from '../../../src/model/advice.ts'
-import { COMMAND_SELECTORS } from '../../../src/model/kdr-command.ts'
 import { getFaultRecipe } from '../../../src/ports/faults.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { loadRunbook } from '../../../src/scenarios/scenario.ts'
 import { seconds } from '../../../src/units.ts'
-import { parseCommand } from '../../helpers/advised-command.ts'
+import { expectSameRequest, findPrintedCommands, parseCommand } from '../../helpers/advised-command.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { createSuiteFolder } from '../../helpers/temp-folder.ts'
 import { composeRebuild, openBackedUpCluster } from '../complete-loss-setup.ts'
@@ -35,20 +32,12 @@ const [config, store, timeout] = [join(home, 'two.yaml'), join(home, 'store'), s
 const described = (project: string) => ({ platform: { docker: { project } } })
 writeFileSync(config, JSON.stringify({ default: 'prod', clusters: { prod: described('a'), staging: described('b') } }))
 
-/** Also finds a command without flags, which would select the default. */
-const COMMAND_PATTERN = new RegExp(
-  String.raw`\bkdr ((?:${Object.keys(COMMAND_SELECTORS).join('|')})\b(?:(?: [\w-]+){0,2}?(?: --?[a-z-]+(?: (?!-)\S*\w)?)+)?)`,
-  'g',
-)
 const checked = new Set<string>()
 
 const expectCommandsToSelect = async (cluster: string, printed: unknown): Promise<void> => {
-  const texts: string[] = []
-  mapStrings(printed, (text) => String(texts.push(spellCommands(text))))
-  for (const { 1: line = '', input } of texts.flatMap((text) => [...text.matchAll(COMMAND_PATTERN)])) {
+  for (const { line, words, input } of findPrintedCommands(printed)) {
     if (checked.has(`${cluster} ${line}`)) continue
     checked.add(`${cluster} ${line}`)
-    const words = line.replace(/\bIDS?\b/, '1').split(' ')
     const { args, options } = await parseCommand(words)
     expect(options.config, input).toBe(config)
     if (words[0] === 'recover') validateScenarioFlags(resolveScenario(args[0] ?? ''), options as object)
@@ -82,6 +71,7 @@ const expectGoodAdvice = async (
     event.type === 'run.finished' ? formatRunEnding(event, started, { columns: 80, selection: deps.selection }) : [],
   )
   await expectCommandsToSelect(cluster, [events, ending])
+  await expectSameRequest(deps.selection?.typed ?? [], [events, ending])
   const [, pasted] = ending.flatMap((line) => /^Next: kdr (.*)/.exec(line) ?? [])
   if (pasted !== undefined) await parseCommand(pasted.split(' '))
   expect(JSON.stringify([events, ending])).not.toMatch(/\\ud[bf]f/)
@@ -113,7 +103,7 @@ describe.each([
       for (const [column, entry] of RECOVERIES.entries()) {
         if ((row + column) % EVERY_NTH !== 0) continue
         const given = {
-          selection,
+          selection: { ...selection, typed: ['recover', entry.id, '--stall-timeout', '7m', '--force', 'min-isr'] },
           scenario: await loadRunbook(entry),
           approver: makeGrantApprover('simulated'),
           pace: { poll: seconds(10), heartbeat: seconds(60) },

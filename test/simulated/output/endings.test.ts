@@ -10,6 +10,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { forEach, inspect, perform, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { EXIT_CODES } from '../../../src/errors.ts'
 import { computeAchievedObjectives } from '../../../src/judgement/run-statistics.ts'
+import { advise, formatKdrCommand } from '../../../src/model/advice.ts'
 import type { PageMessage } from '../../../src/model/escalation.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { buildLossFinding } from '../../../src/model/loss.ts'
@@ -19,6 +20,7 @@ import { buildHandover } from '../../../src/report/handover.ts'
 import { readRunSummary, toPastRuns } from '../../../src/report/history.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
+import { expectSameRequest } from '../../helpers/advised-command.ts'
 import { numbered, Shop } from '../data-recovery-setup.ts'
 import { RUNBOOK_CASES } from '../runbook-cases.ts'
 
@@ -77,6 +79,33 @@ const decline: Cause = (deps) => {
 }
 const NO_GRANTS = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, '')
 
+const PODS = '--in-cluster --workers 2 --image i --secret s --claim c --run-as 7 --cpu-limit 2 --mesh skip'
+const LOAD = `--to-time 2026-01-01T00:00:00Z --retained-only --exclude-topic a --first b --rate 5MB ${PODS}`
+
+/** The command of a runbook, and the operator's choices. The default is a plain `kdr recover ID`. */
+const REQUESTS: Readonly<Record<string, readonly [command: string, choices: string]>> = {
+  'single-broker': ['recover single-broker', '--broker 2 --if-needed'],
+  'multi-broker': ['recover multi-broker', '--gone 3 --max-starts 2 --parallel-pods'],
+  zookeeper: ['recover zookeeper', '--snapshot copy'],
+  'schema-registry': ['recover schema-registry', '--backup older'],
+  'complete-loss': ['recover complete-loss', `--backup older --gone 3 --no-fence --restore-retention ${LOAD}`],
+  topic: ['recover topic orders', '--backup older --retained-only'],
+  offsets: ['recover offsets', '--group billing --backup older'],
+  'restore-backup': ['backup restore older all', `--topic orders --existing recreate --no-groups ${LOAD}`],
+  failover: ['failover shop', '--unfenced east'],
+  'failover-planned': ['failover shop --planned', ''],
+  failback: ['failback shop', '--no-replay'],
+}
+const getRequest = ({ scenario: { id } }: Deps) => REQUESTS[id] ?? [`recover ${id}`, '']
+const toWords = (line: string) => line.split(' ').filter((word) => word !== '')
+const GRANTS = '--allow change --force min-isr --take-over other --step dns=done'
+
+/** A step refuses, and advises the run's own command without any flag. */
+const refuse: Cause = (deps) => {
+  const hint = advise`repair it, then run ${formatKdrCommand(toWords(getRequest(deps)[0]))} again`
+  return insert(0, makeStep({ resolve: async () => ({ blocked: 'no', hint }) }))(deps)
+}
+
 /** `word`: what own steps and pagers get. `headline`: of the screen. `summary`: of the report. */
 type Ending = readonly [name: string, exitCode: number, word: string, headline: RegExp, summary: RegExp, cause: Cause]
 
@@ -102,7 +131,7 @@ const ENDINGS: readonly Ending[] = [
   ['own step fails', 6, 'recovered', /^RECOVERED/, /step of your own is not done/, () => ({})],
   ['declined', 3, 'declined', /^DECLINED/, /^Declined/, decline],
   ['no grant', 4, 'refused', /^APPROVAL MISSING/, /^Refused/, () => ({ approver: NO_GRANTS })],
-  ['refused', 5, 'refused', /^REFUSED/, /^Refused/, insert(0, makeStep({ resolve: async () => ({ blocked: 'no' }) }))],
+  ['refused', 5, 'refused', /^REFUSED/, /^Refused/, refuse],
   [
     'unknown',
     7,
@@ -186,7 +215,10 @@ const runWatched = async (plain: Deps, cause: Cause, failingStep: string | null)
 }
 
 const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sentence, cause]: Ending) => {
-  const { exit, events, pages, told } = await runWatched(deps, cause, name === 'own step fails' ? 'always' : null)
+  const choices = toWords(`${getRequest(deps).join(' ')} --stall-timeout 7m`)
+  const typed = [...choices, ...toWords(GRANTS)]
+  const typedDeps = { ...deps, selection: { ...deps.selection, typed }, typed: { words: choices, grants: [] } }
+  const { exit, events, pages, told } = await runWatched(typedDeps, cause, name === 'own step fails' ? 'always' : null)
   const [started, event] = [
     events.find((each) => each.type === 'run.started')!,
     events.findLast((each) => each.type === 'run.finished')!,
@@ -199,6 +231,10 @@ const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sent
 
   const screen = formatRunEnding(event, summary.started)
   expect(screen[0]).toMatch(headline)
+  // The last screen is that of a colleague, who has typed none of the flags.
+  const unwrapped = formatRunEnding(summary.finished!, summary.started, { columns: 1000 })
+  const repetitions = await expectSameRequest(typed, [events.filter(({ type }) => type !== 'run.started'), unwrapped])
+  if (name === 'refused') expect(repetitions).toBeGreaterThan(0)
   const withoutAdvice = (lines: readonly string[]) => lines.join('\n').split(/^(?:Note|Next): /m)[0]
   expect(withoutAdvice(formatRunEnding(summary.finished!, summary.started))).toBe(withoutAdvice(screen))
   if (screen.at(-1)?.includes('runs resume')) expect(listed.resumable).toBe(true)
@@ -244,7 +280,9 @@ const expectAgreement = async (deps: Deps, [name, exitCode, word, headline, sent
 
 /** The whole table takes minutes: without KDR_ENDINGS=all, only the shortest runbook has every ending. */
 const selectEndings = (id: string): readonly Ending[] =>
-  ENDINGS.filter(([name]) => process.env['KDR_ENDINGS'] === 'all' || id === 'offsets' || name === 'incomplete')
+  ENDINGS.filter(
+    ([name]) => process.env['KDR_ENDINGS'] === 'all' || id === 'offsets' || ['incomplete', 'refused'].includes(name),
+  )
 
 describe.each(RUNBOOK_CASES)('the ways in which a $id run can end', ({ id, open }) => {
   it.each(selectEndings(id))(
@@ -262,4 +300,14 @@ it('reports the recovery of a topic as incomplete if the topic had more records 
   await shop.break('delete-topic')
   const { deps } = await shop.compose(topicScenario, {}, { mode: 'scripted' })
   await expectAgreement(deps as Deps, ['', 20, ...INCOMPLETE, () => ({})])
+})
+
+it('repeats the choices of the command that began a run, also after its resume', async () => {
+  const { boot } = await RUNBOOK_CASES.find(({ id }) => id === 'offsets')!.open()
+  const words = toWords(REQUESTS['offsets']!.join(' '))
+  const first = await boot()
+  const { run } = await executeRun({ ...first, ...insert(1, makeStep({ resolve: async () => ({ unknown: 'unseen' }) }))(first), typed: { words, grants: [] } })
+  const second = { ...(await boot()), selection: { typed: ['runs', 'resume', run] } }
+  const { hint } = await executeRun({ ...second, ...refuse(second) }, run)
+  expect(await expectSameRequest(words, hint)).toBe(1)
 })

@@ -9,12 +9,7 @@ import {
   kdrOn,
   spellCommands,
 } from '../../../src/model/advice.ts'
-import {
-  addSelection,
-  pickRebuildFlags,
-  splitOutsideCommands,
-  splitShellWords,
-} from '../../../src/model/kdr-command.ts'
+import { addSelection, splitOutsideCommands, splitShellWords } from '../../../src/model/kdr-command.ts'
 
 const STAGING = { cluster: { name: 'staging' }, config: 'my.yaml', store: '/a $& b', timeout: 90_000 }
 const FILES = "--config my.yaml --store '/a $& b'"
@@ -88,7 +83,7 @@ it.each([
 
 it("an advised command with --gone repeats the operator's backup flags, but not approval flags such as --allow", () => {
   const typed = 'recover complete-loss --backup b1 --gone 1 --allow stop --to-time=2026-01-01 --retained-only'
-  const selection = { cluster: { name: 'prod' }, rebuildFlags: pickRebuildFlags(typed.split(' ')) }
+  const selection = { cluster: { name: 'prod' }, typed: typed.split(' ') }
   expect(spellCommands(formatGoneCommand([1, 'kafka-2', 1]), selection)).toBe(
     'kdr recover complete-loss --gone 1,kafka-2 --cluster prod --backup b1 --to-time=2026-01-01 --retained-only',
   )

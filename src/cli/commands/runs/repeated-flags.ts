@@ -3,7 +3,7 @@
 // These flags change nothing, because a run keeps the options with which it was approved. So each must have the same
 // value as before. Only --connect-stopped may be added, because it confirms that the Connect workers are stopped now.
 
-import { isDeepStrictEqual, parseArgs } from 'node:util'
+import { isDeepStrictEqual } from 'node:util'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { RESTORE_KINDS } from '../../../backup/restore/restore-run.ts'
 import type { RunStarted } from '../../../engine/events.ts'
@@ -12,6 +12,7 @@ import { usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { getRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../../model/restore-flags.ts'
+import { splitCommand } from '../../../model/typed-command.ts'
 import type { PairRunOptions } from '../../../scenarios/failover.ts'
 import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
 import type { Flag, FlagTable } from '../../flags.ts'
@@ -60,23 +61,17 @@ interface TypedFlag {
 /** Reads the values of `flags` from the words of a command, keyed by their long names. */
 const readTypedFlags = (words: readonly string[], flags: Readonly<Record<string, Flag>>) => {
   const typed = new Map<string, TypedFlag>()
-  const entries = Object.entries(flags).map(([syntax, flag]) => ({
-    name: getLongName(syntax),
-    type: syntax.includes('<') ? ('string' as const) : ('boolean' as const),
-    flag,
-  }))
-  const options = Object.fromEntries(entries.map(({ name, type }) => [name, { type, multiple: true }]))
-  const { values } = parseArgs({ args: [...words], options, strict: false })
-
-  for (const { name, type, flag } of entries) {
-    const texts = [values[name] ?? []].flat().map(String)
-    if (texts.length === 0) continue
-    if (type === 'boolean') typed.set(name, { text: `--${name}`, value: true })
-    else
-      typed.set(name, {
-        text: texts.map((text) => `--${name} ${shellQuote(text)}`).join(' '),
-        value: texts.reduce<unknown>((before, text) => (flag.parse ? flag.parse(text, before) : text), undefined),
-      })
+  const given = splitCommand(words).flags
+  for (const [syntax, { parse }] of Object.entries(flags)) {
+    const own = given.filter(({ name }) => name === `--${getLongName(syntax)}`)
+    if (own.length === 0) continue
+    typed.set(getLongName(syntax), {
+      text: own.flatMap(({ name, value }) => (value === undefined ? name : [name, shellQuote(value)])).join(' '),
+      value: own.reduce<unknown>(
+        (before, { value }) => value === undefined || (parse?.(value, before) ?? value),
+        undefined,
+      ),
+    })
   }
   return typed
 }

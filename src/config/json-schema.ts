@@ -5,7 +5,7 @@ import { toJsonSchema } from '@valibot/to-json-schema'
 import { findKeyDescription } from './descriptions.ts'
 import { configFileSchema } from './schema.ts'
 
-interface SchemaNode {
+export interface SchemaNode {
   readonly type?: string | readonly string[]
   readonly description?: string
   readonly enum?: readonly unknown[]
@@ -53,7 +53,7 @@ const adaptForEditors = (node: SchemaNode, path: readonly string[]): SchemaNode 
 }
 
 /** Builds the JSON Schema in draft 7, which all editors know. */
-export const buildConfigJsonSchema = (): object => {
+export const buildConfigJsonSchema = (): SchemaNode & Readonly<Record<'$schema' | 'title', string | undefined>> => {
   const derived = toJsonSchema(configFileSchema, {
     target: 'draft-07',
     typeMode: 'output',

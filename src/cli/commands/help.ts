@@ -11,7 +11,7 @@ import { wrapText } from '../output/text.ts'
 export const spec = defineCommand({ examples: ['kdr help recover complete-loss', 'kdr help guards', 'kdr help isr'] })
 
 /** Each line has a word, its other spellings, and its meaning. */
-const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
+export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   [['aspect'], 'One part of a survey, such as the brokers or the disks. While kdr waits, it reads only some aspects.'],
   [['backup chain', 'chain'], 'A full backup and the incremental ones that continue it. A restore needs all of them.'],
   [

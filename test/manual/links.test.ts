@@ -2,9 +2,31 @@
 import { existsSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { findDeadLinks, listCodeSpans, listRunnableBlocks, MANUAL_PAGES, PROJECT_ROOT, readPage } from './pages.ts'
+import {
+  FORWARDING_PAGES,
+  findDeadLinks,
+  listCodeSpans,
+  listRunnableBlocks,
+  MANUAL_PAGES,
+  PROJECT_ROOT,
+  readPage,
+} from './pages.ts'
+
+/** The paths that a released kdr prints. People follow them in an incident, so they must stay. */
+const PRINTED_PATHS = [
+  ...FORWARDING_PAGES,
+  'docs/diagnosing.md',
+  'docs/failover.md',
+  'docs/reference/mirrors.md',
+  'docs/reference/secured-clusters.md',
+  'docs/reference/strimzi.md',
+]
 
 describe('the manual', () => {
+  it('has every page whose path a released kdr prints', () => {
+    expect(MANUAL_PAGES).toEqual(expect.arrayContaining(PRINTED_PATHS))
+  })
+
   it.each(MANUAL_PAGES)('has no dead link in %s', (page) => {
     expect(findDeadLinks(page)).toEqual([])
   })

@@ -12,6 +12,9 @@ export const MANUAL_PAGES: readonly string[] = [
   ...readdirSync(path.join(PROJECT_ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((name) => `docs/${name}`),
 ].filter((page) => page.endsWith('.md'))
 
+/** Earlier releases print these paths. Each only leads to the page that has moved. */
+export const FORWARDING_PAGES: readonly string[] = ['docs/mirrors.md', 'docs/strimzi.md']
+
 export const readPage = (page: string): string => readFileSync(path.join(PROJECT_ROOT, page), 'utf8')
 
 /** Shell blocks that say ` ```sh run `, in order. */

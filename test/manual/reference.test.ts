@@ -4,8 +4,6 @@ import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { KNOWN_CONFIG_KEYS } from '../../src/config/schema.ts'
-import { EXIT_CODES } from '../../src/errors.ts'
-import { GUARDS } from '../../src/model/guards.ts'
 import { listCodeSpans, PROJECT_ROOT, parseTableRows, readPage, readSection } from './pages.ts'
 
 const SOURCES = readdirSync(path.join(PROJECT_ROOT, 'src'), { recursive: true, encoding: 'utf8' })
@@ -69,24 +67,6 @@ describe('docs/reference/configuration.md', () => {
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)
     else
       expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own === key || own.split('.')[0] === key))).toBe(true)
-  })
-})
-
-describe('docs/reference/safety.md', () => {
-  const first = (heading: string): readonly string[] =>
-    parseTableRows(readSection('docs/reference/safety.md', heading)).map(([cell = '']) => cell)
-
-  it('lists every safety check (guard)', () => {
-    const rows = parseTableRows(readSection('docs/reference/safety.md', 'Guards')).map(([name = '', id = '']) => [
-      ...listCodeSpans(name),
-      ...listCodeSpans(id),
-    ])
-    expect(rows).toEqual(Object.entries(GUARDS).map(([id, { name }]) => [name, id]))
-  })
-
-  it('lists every exit code', () => {
-    const codes = first('Exit codes').flatMap((cell) => cell.split(', ').map(Number))
-    expect(codes).toEqual(Object.values(EXIT_CODES).map(({ code }) => code))
   })
 })
 

@@ -34,7 +34,7 @@ const cellsOf = (row) => {
 
 const HEAD = ['What', 'Partitions', 'kdr', 'Other', 'Ratio', 'Target', 'Result']
 
-/** Prints Markdown, for docs/reference/benchmarks.md, and the reason for each row without a figure. */
+/** Prints Markdown, for the pages that quote it, and the reason for each row without a figure. */
 export const print = (rows) => {
   const cells = [HEAD, ...rows.map(cellsOf)]
   const widths = HEAD.map((_, column) => Math.max(...cells.map((line) => line[column].length)))

@@ -9,6 +9,10 @@ const BLOCK_PATTERN = /^(<!-- generated: (\S+) -->)\n[\s\S]*?^(<!-- end of gener
 const listBlocks = (page: string): readonly string[] =>
   Array.from(readPage(page).matchAll(BLOCK_PATTERN), ([, , name = '']) => name)
 
+it('shows every generated part exactly once in the manual', () => {
+  expect(MANUAL_PAGES.flatMap(listBlocks).sort()).toEqual([...GENERATORS.keys()].sort())
+})
+
 it.each(MANUAL_PAGES.filter((page) => listBlocks(page).length > 0))(
   'keeps the generated parts of %s as `npm run docs:generate` writes them',
   async (page) => {

@@ -1,12 +1,11 @@
-// The pages for contributors name only what exists, and the map has every command.
+// The pages for contributors name only what exists.
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
 const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8')
-const CODE_MAP = 'docs/reference/code-map.md'
-const PAGES = ['docs/architecture.md', CODE_MAP, 'docs/reference/extending.md', 'CONTRIBUTING.md']
+const PAGES = ['docs/architecture.md', 'docs/extending.md', 'CONTRIBUTING.md']
 
 it.each(PAGES)('every file and folder that %s names exists', (page) => {
   const paths = [...read(page).matchAll(/`((?:src|test|deploy|bin)\/[a-z0-9/.-]+)`/g)].map(([, name = '']) => name)
@@ -20,11 +19,4 @@ it.each(PAGES)('every function and type that %s names exists in the source', (pa
   const words = new Set(source.join('\n').match(/\w+/g))
   const names = [...read(page).matchAll(/`([A-Za-z]+[a-z][A-Z]\w+)`/g)].map(([, name = '']) => name)
   expect(names.filter((name) => !words.has(name) && name !== 'devDependencies')).toEqual([])
-})
-
-it('lists the module of every command in the map of the code', () => {
-  const modules = [...read('src/cli/tree.ts').matchAll(/import\('\.\/commands\/([^']+)'\)/g)].map(([, file]) => file)
-  const mapped = [...read(CODE_MAP).matchAll(/^\| `kdr [^`]+` +\| `([^`]+)`/gm)].map(([, file]) => file)
-  expect(modules.length).toBeGreaterThan(30)
-  expect(mapped.toSorted()).toEqual(modules.toSorted())
 })

@@ -10,6 +10,7 @@ export const MANUAL_PAGES: readonly string[] = [
   'CHANGELOG.md',
   'SECURITY.md',
   'bench/README.md',
+  'test/README.md',
   ...readdirSync(path.join(PROJECT_ROOT, 'docs'), { recursive: true, encoding: 'utf8' }).map((name) => `docs/${name}`),
 ].filter((page) => page.endsWith('.md'))
 

@@ -23,10 +23,16 @@ const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text
 const escapeMarkdown = (text: string): string =>
   text.replaceAll(/`[^`]*`|[*<]|\b_/g, (match) => (match.length > 1 ? match : `\\${match}`))
 
-const formatTable = (header: readonly string[], rows: readonly (readonly string[])[]): string =>
-  [header, header.map(() => '---'), ...rows]
-    .map((cells) => `| ${cells.map((cell) => escapeMarkdown(cell).replaceAll('|', '\\|')).join(' | ')} |`)
+/** Pads the cells as the project's formatter does, so that it finds nothing to change. */
+const formatTable = (header: readonly string[], rows: readonly (readonly string[])[]): string => {
+  const escaped = rows.map((cells) => cells.map((cell) => escapeMarkdown(cell).replaceAll('|', '\\|')))
+  const widths = header.map((title, column) =>
+    Math.max(title.length, 3, ...escaped.map((cells) => cells[column]?.length ?? 0)),
+  )
+  return [header, widths.map((width) => '-'.repeat(width)), ...escaped]
+    .map((cells) => `| ${cells.map((cell, column) => cell.padEnd(widths[column] ?? 0)).join(' | ')} |`)
     .join('\n')
+}
 
 /** A flag with the same meaning in at least this many commands is described only once. */
 const SHARED_FROM_COMMANDS = 4
@@ -106,7 +112,7 @@ const listChildKeys = (node: SchemaNode): readonly (readonly [string, SchemaNode
     ...(named ? listChildKeys(named).map(([key, child]) => [`NAME.${key}`, child] as const) : []),
   ])
   // The page explains secret references once.
-  if (keys.length === 2 && keys.every(([key]) => /(?:^|\.)(?:env|file)$/.test(key))) return []
+  if (keys.every(([key]) => /(?:^|\.)(?:env|file)$/.test(key))) return []
   return [...groupBy(keys, ([key]) => key)].map(([key, forms]) => [
     key,
     { ...forms[0]?.[1], anyOf: forms.map(([, form]) => form) },

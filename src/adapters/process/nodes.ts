@@ -1,14 +1,18 @@
 // Reads the state of each node of a cluster of local processes, from the process table and the node's disks. The
 // cluster's state file (see state-file.ts) says which nodes there are.
+
 import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { unique } from '../../collections.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode, WaitingReason } from '../../model/node.ts'
+import { poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
+import { systemClock } from '../system/clock.ts'
+import { keepsClusterData } from '../system/platforms.ts'
 import { canConnect } from '../system/streams.ts'
-import { findNodeProcess, type NodeProcess, readProcessTable } from './process-table.ts'
+import { findNodeProcess, type NodeProcess, type ProcessTableRow, readProcessTable } from './process-table.ts'
 import { readProcessLastExit } from './start-script.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 import {
@@ -98,17 +102,17 @@ const findUnusableDirectory = async (paths: readonly string[]): Promise<WaitingR
 const PROCESS_TABLE_SOURCE = 'process table'
 
 /**
- * Returns what would make a stopped broker fail right at its start: a port in use, or a directory that is locked or not
+ * Returns what would make a stopped node fail right at its start: a port in use, or a directory that is locked or not
  * writable. kdr measures this instead of reading the last log, whose causes may have been repaired.
  *
- * The value is null if nothing blocks the start. It is also null if the broker has started during the check, because
- * then the broker itself uses the ports and directories.
+ * The value is null if nothing blocks the start. It is also null if the node has started during the check, because
+ * then the node itself uses the ports and directories.
  */
 const getWaitingReason = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,
 ): Promise<ClusterNode['waiting']> => {
-  if (!node.roles.includes('broker')) return known(null, 'this machine')
+  if (!keepsClusterData(node)) return known(null, 'this machine')
   const blocker =
     (await findUnusableDirectory(resolveLogDirs(properties, node).paths)) ?? (await findBusyPort(node, properties))
   return known(
@@ -159,9 +163,21 @@ const readProcessNode = async (
   }
 }
 
+/** How long the start script may need to notice that its server has died, or to start it. */
+const SCRIPT_SETTLE_MS: Millis = 2000
+
+/** Whether the node's start script runs neither its server nor the formatter. Both name the node's properties file. */
+const isScriptIdle = (table: readonly ProcessTableRow[], node: ProcessNode): boolean =>
+  findNodeProcess(table, node)?.shell === true && !table.some(({ command }) => command.includes(node.file))
+
 /** Returns the state of every node, running or not. Throws `process-table-unreadable`. */
 export const listProcessNodes = async (state: ProcessState): Promise<readonly ClusterNode[]> => {
-  const table = await readProcessTable()
+  // A script outlives its server for a moment, in which a dead node would look as if it were starting.
+  const table = await poll(systemClock, readProcessTable, {
+    until: (rows) => !state.nodes.some((node) => isScriptIdle(rows, node)),
+    every: 50,
+    timeout: SCRIPT_SETTLE_MS,
+  })
   const folders = getDiskFolders(state)
   return Promise.all(state.nodes.map((node) => readProcessNode(node, findNodeProcess(table, node), folders)))
 }

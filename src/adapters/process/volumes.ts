@@ -1,6 +1,7 @@
 // Reads the properties file and the data directories of a node that runs as a local process: which node wrote them,
 // whether they are blank or gone, and how full their file system is. The node id comes from the disk, and from the
 // configuration only if the disk has none.
+
 import { access, constants, readdir, readFile, realpath, stat, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { compact, unique } from '../../collections.ts'
@@ -23,6 +24,7 @@ import { parseServerProperties } from '../../model/formats/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeSettings, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
+import { formatServerList } from '../nodes/properties.ts'
 import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 
@@ -228,7 +230,9 @@ const readConfiguredId = async (node: ProcessNode): Promise<Known<number>> => {
 export const readProcessSettings = async (node: ProcessNode): Promise<Known<NodeSettings>> => {
   try {
     const properties = await readPropertiesFile(node.file)
-    const settings = collectNodeSettings(node.roles, (key) => properties.get(key))
+    const settings = collectNodeSettings(node.roles, (key) =>
+      key === 'servers' ? formatServerList(properties) : properties.get(key),
+    )
     return known(settings, node.file)
   } catch (error) {
     return unknown(errorMessage(error), node.file)

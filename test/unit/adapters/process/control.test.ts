@@ -152,6 +152,16 @@ it('a node can be started while the wrapper shell of its killed process is still
   expect(await readNodeProcess(one.node)).toMatchObject({ shell: false })
 })
 
+it('a killed node counts as stopped, although its wrapper shell is still recording the exit code', async () => {
+  const one = make()
+  const script = join(one.node.home, 'start.sh')
+  writeFileSync(script, 'sleep 0.5; echo 137 > exit\n')
+  spawn('/bin/sh', [script], { cwd: one.node.home, stdio: 'ignore' })
+  for (let tries = 0; (await readNodeProcess(one.node)) === null && tries < 100; tries += 1) await sleep(10)
+  const [node] = await listProcessNodes(one.state)
+  expect(node).toMatchObject({ state: { value: 'stopped' }, lastExit: { value: { signal: 'SIGKILL' } } })
+})
+
 describe('stopping a node', () => {
   it('sends SIGTERM first, and records the exit', async () => {
     const one = make()

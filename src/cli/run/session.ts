@@ -196,9 +196,11 @@ export const openRunSession = async (
       const calls =
         notifier === null || !started?.rtoTargetSeconds ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      const ending = quotedErrors.shortenEnding(finishedEvent)
-      printLines(terminal, ['', ...formatRunEnding(ending, started, terminal, { withNext: !invocation.deferNext })])
-      invocation.deferNext?.((label) => formatRunNext(ending, started, terminal, label))
+      printLines(terminal, [
+        '',
+        ...formatRunEnding(finishedEvent, started, terminal, { withNext: !invocation.deferNext }),
+      ])
+      invocation.deferNext?.((label) => formatRunNext(finishedEvent, started, terminal, label))
     }
     return result.exit
   }

@@ -179,3 +179,10 @@ it.each([false, true])('the screen refers back to an error that it has shown, ex
   errors.markShown(`cause on kafka2: ${BAD_SETTING}`)
   expect(errors.shorten(question)).toBe(verbose ? question : 'it died of: the error of kafka2 above')
 })
+
+it('the screen names every node that has the error to which it refers back', () => {
+  const errors = getQuotedErrors(openTerminal({ color: false, quiet: false, verbose: false }, 'text', process))
+  errors.learn(crash(makeHealthySurvey(), [2, 3], exitWith([FATAL, BAD_SETTING])))
+  errors.markShown(`cause on kafka2: ${BAD_SETTING}`)
+  expect(errors.shorten(`kafka3 exited: ${BAD_SETTING}`)).toBe('kafka3 exited: the error of kafka2, kafka3 above')
+})

@@ -23,6 +23,13 @@ const STARTED_PATTERN = /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer node
 /** Kafka counts the logs that it has loaded, after a clean stop as well as after a crash. */
 const LOADED_LOG_PATTERN = /Completed load of .{0,2000}(\(\d+\/\d+ (?:completed|loaded) in )/
 
+/**
+ * Matches every line about the loading of a partition, such as the rebuild of its indexes. A serving broker also loads
+ * each new partition, but logs only that it has nothing to read. Kafka before 3.0 has no LogLoader.
+ */
+const LOADING_PATTERN =
+  /\[LogLoader partition=(?!__cluster_metadata|.{0,2000} till offset 0\b)|\[Log partition=.{0,2000} rebuilding index files/
+
 /** The signals that are not in `FAILURE_CAUSES`. The first match wins. */
 const EVENT_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
   // The broker's old registration still exists. With ZooKeeper that is /brokers/ids/N of the old session. With KRaft,
@@ -36,6 +43,7 @@ const EVENT_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
     /Recovering unflushed segment (?!.*__cluster_metadata)|(?:Recovering \d+|Attempting recovery for all) logs (?:from|in) .{0,400} since no clean shutdown file/,
   ],
   ['log-recovery', LOADED_LOG_PATTERN],
+  ['log-recovery', LOADING_PATTERN],
   ['started', STARTED_PATTERN],
   [
     'controlled-shutdown',
@@ -154,7 +162,7 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
     if (findFailureCause(kind)?.onlyIfFatal && line.startsWith(UNCAUGHT_PREFIX)) signals.push(toSignal('fatal', line))
 
     // Other threads go on loading after an error, and must not hide it as the last signal.
-    if (LOADED_LOG_PATTERN.test(line) && signals.some((signal) => signal.kind === 'fatal')) continue
+    if (kind === 'log-recovery' && signals.some((signal) => signal.kind === 'fatal')) continue
     // A KRaft broker loads its logs only once it has registered, so an earlier refusal of that is over.
     if (kind === 'log-recovery')
       signals = signals.filter((signal) => signal.kind !== kind && signal.kind !== 'node-exists')
@@ -215,7 +223,12 @@ const limitToProcess = (since: Instant, { startedAt }: ClusterNode): Instant =>
 const REPEAT_WINDOW_MS = minutes(2)
 
 /** Returns the lines that the running process has logged within this time. */
-const listRecentLines = (lines: readonly string[], node: ClusterNode, now: Instant, window = REPEAT_WINDOW_MS) => {
+export const listRecentLines = (
+  lines: readonly string[],
+  node: ClusterNode,
+  now: Instant,
+  window = REPEAT_WINDOW_MS,
+) => {
   const zone = findLogZone(lines, now)
   const since = limitToProcess(now - window, node)
   const firstRecentIndex = zone === undefined ? -1 : lines.findIndex((line) => (parseLogTime(line, zone) ?? 0) >= since)

@@ -43,6 +43,19 @@ describe('the recognition of known messages in the logs of real brokers', () => 
     expect(kinds(lines.slice(0, over + 1))).toEqual([])
   })
 
+  it('reports every line about the rebuild of an index as progress, but not the line of a new partition', () => {
+    const toLine = (text: string) => `[..] INFO [LogLoader partition=orders-0, dir=/data] ${text}`
+    const rebuild = [
+      'Could not find offset index file corresponding to log file /data/orders-0/00000000000000000063.log, recovering segment and rebuilding index files...',
+      'Loading producer state till offset 63',
+      'Producer state recovery took 1ms for snapshot load and 0ms for segment recovery from offset 63',
+    ].map(toLine)
+    for (const [at, line] of rebuild.entries())
+      expect(parseLogSignals(rebuild.slice(0, at + 1))).toEqual([{ kind: 'log-recovery', line }])
+    expect(kinds([toLine('Loading producer state till offset 0 with message format version 2')])).toEqual([])
+    expect(kinds(['[..] ERROR Exiting Kafka due to fatal exception', ...rebuild])).toEqual(['fatal'])
+  })
+
   it('reports the root cause of a fatal error last, and counts JVM start errors as fatal', () => {
     const lines = [
       '[..] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$)',

@@ -66,7 +66,9 @@ export const applyWatch = (step: Step, watch: FailureWatch): Step => {
     // If the step has found its own reason to fail, the watch replaces it only with a second failure, which is one that
     // the run is not about.
     const endsWait = progress.fatalReason === undefined ? isLasting : failure?.secondFailure === true
-    return failure !== null && endsWait ? { ...progress, ...pick(failure, ['fatalReason', 'secondFailure']) } : progress
+    return failure !== null && endsWait
+      ? { ...progress, ...pick(failure, ['fatalReason', 'secondFailure', 'repair']) }
+      : progress
   }
 
   if (step.waitsFor === 'canary') return { ...step, resolve }

@@ -110,6 +110,13 @@ export const FAILURE_CAUSES = defineCauses([
     check: 'formatted',
   },
   {
+    signal: 'no-myid',
+    pattern: /myid file is missing/,
+    kind: 'fatal-start-up',
+    advice: 'write the N of its line server.N to the file myid in its dataDir',
+    onlyIfFatal: true,
+  },
+  {
     signal: 'downgrade',
     pattern: anyOf(
       // Kafka 4 refuses the levels below 7 with the same words, because they are too old.

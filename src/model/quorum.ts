@@ -54,6 +54,8 @@ export interface KraftView {
    * leader's log. The leader may then have lost its metadata, but there is no proof.
    */
   readonly detached?: readonly number[]
+  /** Set if a majority of the controllers run, and log that they know no leader. `error` quotes one of those logs. */
+  readonly leaderless?: { readonly nodes: readonly string[]; readonly error?: string }
   /** Configured voter ids, for when no leader answers. */
   readonly expectedVoters: Known<readonly number[]>
 }

@@ -20,6 +20,7 @@ import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { findFlappingBrokers } from './flapping.ts'
 import { readFullDiskUsage } from './full-disks.ts'
+import { checkControllersLead } from './leaderless-controllers.ts'
 import { readLogSignals } from './log-signals.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
 import { readRefusal } from './refusal.ts'
@@ -246,7 +247,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const [nodes, coordination, checkedBrokers, details, registry] = await Promise.all([
       readLogSignals(context, discovered.members, brokers, isStalled),
-      checkControllerActs(context, discovered, brokers),
+      checkControllerActs(context, discovered, brokers).then((each) =>
+        checkControllersLead(context, discovered.members, each),
+      ),
       findFlappingBrokers(context, discovered, brokers, partitions).then((each) =>
         findCutOffBrokers(context, discovered, each),
       ),

@@ -37,7 +37,7 @@ const listSilentEndpoints = ({ brokers, members: nodes }: Survey): readonly stri
 /** Stands for the leader of the quorum in a list of silent addresses. */
 const QUORUM_LEADER = 'quorum leader'
 
-/** Whether ZooKeeper may be in an election: a server is down, and a majority answers without a leader. */
+/** Whether ZooKeeper may be in an election: a majority answers without a leader. */
 const mayZooKeeperBeElecting = (now: Survey): boolean => {
   const view = valueOrSafeChoice(now.coordination, null)
   if (view?.kind !== 'zookeeper' || isKnownTrue(view.quorum) || !view.majority?.known) return false
@@ -45,7 +45,7 @@ const mayZooKeeperBeElecting = (now: Survey): boolean => {
     const node = findNodeByName(now, member)
     return mode.known && (node === undefined || !isNodeDown(node))
   })
-  return answering.length >= view.majority.value && answering.length < view.servers.length
+  return answering.length >= view.majority.value
 }
 
 /** Lists what kdr could wait for: the quorum's leader during an election, and otherwise the silent brokers. */

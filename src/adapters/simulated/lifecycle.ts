@@ -12,6 +12,7 @@ import { moveLeadershipAway, reconcileCluster, removeFromElr } from './controlle
 import {
   formatLog4jTime,
   formatNodeExistsLog,
+  formatNoLeaderLog,
   formatNoQuorumLog,
   formatNoZooKeeperLog,
   formatScriptedExitLog,
@@ -107,6 +108,14 @@ const startServing = (cluster: SimCluster, node: SimNode): void => {
 const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
   node.voting = true
   cluster.ensemble.reconcile()
+  if (cluster.mode === 'kraft') logFailedElections(cluster, node)
+}
+
+/** Lets a controller that has started log for as long as the controllers cannot elect a leader. */
+const logFailedElections = (cluster: SimCluster, node: SimNode): void => {
+  if (cluster.ensemble.canElect || cluster.ensemble.serving) return
+  appendLog(cluster, node, formatNoLeaderLog(node.id))
+  scheduleWhileRunning(cluster, node, 2000, () => logFailedElections(cluster, node))
 }
 
 /** Returns whether the node has a role other than broker, so that its start or end may affect the quorum. */

@@ -104,6 +104,12 @@ export const formatNoQuorumLog = (id: number): readonly string[] => [
   `ERROR [BrokerServer id=${id}] Fatal error during broker startup. Prepare to shutdown (kafka.server.BrokerServer)`,
 ]
 
+/** The line that a controller repeats until it has seen a leader. */
+export const formatNoLeaderLog = (id: number): readonly string[] => [
+  `INFO [MetadataLoader id=${id}] initializeNewPublishers: the loader is still catching up because we still don't ` +
+    'know the high water mark yet. (org.apache.kafka.image.loader.MetadataLoader)',
+]
+
 /** The log of a broker whose disk has another cluster id than the recreated quorum (`KafkaServer.startup`). */
 export const formatWrongClusterIdLog = (storedId: string): readonly string[] => [
   'ERROR Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)',

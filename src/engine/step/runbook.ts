@@ -91,7 +91,7 @@ export interface ChoicePart extends SurveyReader {
   readonly branches: readonly ChoiceBranch[]
 }
 
-export interface WatchedFailure extends Pick<StepProgress, 'secondFailure'> {
+export interface WatchedFailure extends Pick<StepProgress, 'secondFailure' | 'repair'> {
   readonly fatalReason: NonNullable<StepProgress['fatalReason']>
   /** How long kdr must see the failure before it ends the wait. */
   readonly grace: Millis

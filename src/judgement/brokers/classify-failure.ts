@@ -1,12 +1,15 @@
 // Classifies why one broker has failed, and whether a restart helps, because a restart prolongs or hides some failures.
 // `classifyFailure` tries the rules of `FAILURE_RULES` in order. The rules for disks and logged errors are in
 // failure-rules.ts.
+
 import { compact } from '../../collections.ts'
 import { advise, adviseDoctor, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { MEMORY_ADVICE, OPEN_FILES_ADVICE } from '../../model/failure-causes.ts'
 import { isKnownAs, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
-import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair, type WaitingCode } from '../../model/node.ts'
+import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { findMachineObstacle } from '../starts/obstacles.ts'
+import { adviseOnUnreachedQuorum } from '../starts/quorum-address.ts'
 import { isWaitingFor } from '../survey-views.ts'
 import {
   findLoggedCause,
@@ -30,6 +33,7 @@ import {
   type FailureRule,
   findLogSignal,
   getLogSource,
+  toObstacleFailure,
 } from './failure-rules.ts'
 import { describeOldRevision, findBadRollout, NO_QUORUM_PATTERN } from './rollouts.ts'
 import {
@@ -39,6 +43,7 @@ import {
   getBrokerStatus,
   hasQuorum,
   isBrokerUp,
+  isQuorumLost,
   listFailedLogDirs,
 } from './status.ts'
 
@@ -46,34 +51,6 @@ const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no suc
 const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
 const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|CreateContainerError/
 const UNSCHEDULABLE_PATTERN = /Unschedulable|FailedScheduling|affinity|Insufficient (?:cpu|memory)/i
-
-/** The conditions on a machine that would make a broker exit right after its start, each with its advice. */
-const START_OBSTACLES: Readonly<
-  Partial<Record<WaitingCode, { readonly kind: BrokerFailureKind; readonly instead: string }>>
-> = {
-  PortInUse: {
-    kind: 'fatal-start-up',
-    instead:
-      'find the process that uses the port (another incarnation of this broker may still run), then run this again',
-  },
-  DirectoryInUse: {
-    kind: 'volume',
-    instead: 'end the process that uses the directory, unless it is this broker, then run this again',
-  },
-  ReadOnly: {
-    kind: 'volume',
-    instead:
-      'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again',
-  },
-  Masked: {
-    kind: 'fatal-start-up',
-    instead: 'find out why it was masked; run sudo systemctl unmask with its name on that host, then run this again',
-  },
-  NoPermission: {
-    kind: 'volume',
-    instead: 'run kdr as the user that runs the broker, or repair the owner of the directory',
-  },
-}
 
 const POD_REFUSED_ADVICE =
   'fix the cause in the message (quota, admission, an earlier pod): the controller then tries again by itself'
@@ -116,8 +93,8 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
     return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
   if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
 
-  const obstacle = START_OBSTACLES[reason]
-  if (obstacle !== undefined) return buildFailure(obstacle.kind, 'no', message, obstacle.instead, by)
+  const obstacle = findMachineObstacle(node)
+  if (obstacle !== null) return toObstacleFailure(obstacle)
   if (reason === 'CrashLoopBackOff' && isKnownAs(node.state, 'pending'))
     return buildFailure(
       'fatal-start-up',
@@ -150,18 +127,16 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
 }
 
 /** Classifies a broker whose node should run, but which the platform has not started yet. */
-const classifyPending: FailureRule = ({ node }) => {
+const classifyPending: FailureRule = ({ survey, node }) => {
   const waiting = valueForDisplay(node.waiting, null)
   // Between two restarts by the platform, the cause of the last exit still counts.
   if (!isKnownAs(node.state, 'pending') || isWaitingFor(node, 'Restarting')) return null
   const reason = waiting === null ? '' : `: ${waiting.reason}: ${waiting.message}`
-  return buildFailure(
-    'scheduling',
-    'wait',
-    `${node.name} should run but is not scheduled yet${describeKubernetesNode(node)}${reason}`,
-    null,
-    node.state.by,
-  )
+  // Only Kubernetes schedules.
+  const state = ['process', 'hosts', 'docker'].includes(survey.target.platform)
+    ? 'is being started'
+    : `should run but is not scheduled yet${describeKubernetesNode(node)}`
+  return buildFailure('scheduling', 'wait', `${node.name} ${state}${reason}`, null, node.state.by)
 }
 
 /**
@@ -298,9 +273,18 @@ const classifyRunning: FailureRule = (facts) => {
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
 
-const UNREACHED_QUORUM_ADVICE =
-  'kdr sees a quorum, but not whether this broker reaches it: ' +
-  "if it exits again, check its network and the quorum's addresses in its settings"
+/** Classifies a broker that has exited because it did not reach the quorum. */
+const classifyByUnreachedQuorum = (facts: FailureFacts, line: string): BrokerFailure => {
+  const { survey, node } = facts
+  const build = (restart: BrokerFailure['restart'], instead: Message) =>
+    buildFailure('fatal-start-up', restart, line, instead, getLogSource(facts))
+  if (isQuorumLost(survey)) return build('no', 'bring the metadata quorum back first')
+  if (!hasQuorum(survey))
+    return build('no', advise`kdr sees no quorum either: read the logs of its nodes, and run ${kdr('doctor')}`)
+  const { cure, isOutdated } = adviseOnUnreachedQuorum(survey, node)
+  return { ...build('yes', cure), mayRecur: true, ...(isOutdated && { confirm: true }) }
+}
+
 const FATAL_ERROR_ADVICE = 'repair the cause of that error: otherwise the broker dies at every start'
 
 /** Classifies a broker that has exited with a fatal error whose cause kdr does not know. */
@@ -308,10 +292,7 @@ const classifyByFatalError: FailureRule = (facts) => {
   if (!facts.signals.known) return null
   const [signals, source] = [facts.signals.value, getLogSource(facts)]
   const noQuorum = signals.find((signal) => signal.kind === 'fatal' && NO_QUORUM_PATTERN.test(getFullLine(signal)))
-  if (noQuorum !== undefined)
-    return hasQuorum(facts.survey)
-      ? buildFailure('fatal-start-up', 'yes', noQuorum.line, UNREACHED_QUORUM_ADVICE, source)
-      : buildFailure('fatal-start-up', 'no', noQuorum.line, 'bring the metadata quorum back first', source)
+  if (noQuorum !== undefined) return classifyByUnreachedQuorum(facts, noQuorum.line)
 
   const error = quoteFatalError(signals)
   if (error === undefined) return null

@@ -3,14 +3,15 @@
 
 import { advise, asNext, kdr, type Message, shellLine } from '../../model/advice.ts'
 import { adviseByHand, FORMAT_IN_PLACE_ADVICE } from '../../model/damaged-files/table.ts'
-import { ENOUGH_FREE_BYTES, isDiskFull, lacksIdentity, mayBeUnmounted } from '../../model/disks.ts'
+import { ENOUGH_FREE_BYTES, lacksIdentity, mayBeUnmounted } from '../../model/disks.ts'
 import type { FailureCause, RepairCheck } from '../../model/failure-causes.ts'
 import { isKnownAs, type Known, mapKnown, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
-import { findLoggedDamage, getZooKeeperView, isMeasured, listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { adviseOnFullDisk, findDiskObstacle, type StartObstacle } from '../starts/obstacles.ts'
+import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
 import { findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
@@ -48,6 +49,8 @@ export interface BrokerFailure {
    * before the start.
    */
   readonly confirm?: true
+  /** Set if the cause may be gone, so that kdr starts the broker. If it exits again, `instead` is the cure. */
+  readonly mayRecur?: true
   readonly evidence: readonly DiagnosisClue[]
 }
 
@@ -75,42 +78,23 @@ export const buildFailure = (
   by: string,
 ): BrokerFailure => ({ kind, restart, because, instead, evidence: [evidenceFor(kind, because, by)] })
 
+/** Returns what a person must change if the broker may not start or has failed to, or null if kdr knows nothing. */
+export const getCure = ({ restart, confirm, mayRecur, instead }: BrokerFailure): Message | null =>
+  restart === 'no' || confirm || mayRecur ? instead : null
+
+export const toObstacleFailure = (obstacle: StartObstacle | null): BrokerFailure | null =>
+  obstacle && buildFailure(obstacle.kind, 'no', obstacle.because, obstacle.cure, obstacle.by)
+
 // The next rules judge a broker's disks by their current state, whatever its log says: full, lost, not mounted, or new
 // and empty.
 
-const FREE_SPACE_ADVICE = 'free or add disk space first (never delete segments by hand), then run this again'
-
-const REMOUNT_ADVICE = 'check its disk for errors and mount it for writing, then run this again'
-
-/** Reports a disk that is full or mounted read-only. */
+/** Reports a disk that is full or mounted read-only. The sizes that a broker has reported count only while it runs. */
 export const classifyByDiskSpace = ({
   node,
   broker,
   running,
-}: Pick<FailureFacts, 'node' | 'broker' | 'running'>): BrokerFailure | null => {
-  const readOnlyVolume = node.volumes.find(({ readOnly }) => readOnly === true)
-  if (readOnlyVolume !== undefined)
-    return buildFailure(
-      'volume',
-      'no',
-      `${readOnlyVolume.path} is mounted read-only`,
-      REMOUNT_ADVICE,
-      readOnlyVolume.usableBytes.by,
-    )
-
-  // The log directory sizes that a broker has reported count only while it runs. Otherwise they are outdated.
-  const full = [...listVolumeSizes(node), ...(running ? listLogDirSizes(broker) : [])].find(({ usable, total }) =>
-    isDiskFull(usable, total),
-  )
-  if (full === undefined) return null
-  return buildFailure(
-    'disk-full',
-    'no',
-    `${full.path} has ${formatBytes(full.usable ?? 0)} left (${full.by})`,
-    FREE_SPACE_ADVICE,
-    full.by,
-  )
-}
+}: Pick<FailureFacts, 'node' | 'broker' | 'running'>): BrokerFailure | null =>
+  toObstacleFailure(findDiskObstacle(node, running ? broker : undefined))
 
 const REBIND_ADVICE =
   'the data still exists: give the volume back to its volume claim (clear claimRef, ' +
@@ -253,7 +237,7 @@ export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null
   const fullDir = failed.find((dir) => dir.full)
   if (fullDir !== undefined) {
     const because = `the broker serves without its log directory ${fullDir.path}, whose disk is full`
-    return buildFailure('disk-full', 'no', because, FREE_SPACE_ADVICE, broker.logDirs.by)
+    return buildFailure('disk-full', 'no', because, `${adviseOnFullDisk(node)}, then run this again`, broker.logDirs.by)
   }
 
   const unrepairedDir = failed.find(({ repaired }) => !repaired)

@@ -57,6 +57,9 @@ export const BROKER_STARTUP_MS = minutes(2)
 export const hasQuorum = (survey: Survey): boolean =>
   survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
 
+export const isQuorumLost = ({ coordination }: Survey): boolean =>
+  coordination.known && isKnownFalse(coordination.value.quorum)
+
 /**
  * Whether the list of registered brokers can be trusted, which needs a quorum. A managed service does not show its
  * quorum, so there kdr trusts the list of brokers in the Metadata response.

@@ -1,5 +1,6 @@
 // Lists why nodes do not serve, for `kdr diagnose`. The causes come from the same functions that a recovery uses, so
 // the operator sees in advance what the recovery would find.
+
 import { compact, groupBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -13,8 +14,10 @@ import { listCutOffBrokers } from '../brokers/cut-off.ts'
 import { findExitCause, findLoggedCause, listSignalsSinceStart } from '../brokers/exit-cause.ts'
 import type { BrokerFailure, BrokerFailureKind } from '../brokers/failure-rules.ts'
 import { NO_QUORUM_PATTERN } from '../brokers/rollouts.ts'
-import { describeRepeatedError, hasQuorum, isBrokerUp } from '../brokers/status.ts'
+import { describeRepeatedError, hasQuorum, isBrokerUp, isQuorumLost } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
+import { findLoggedCure } from '../starts/cures.ts'
+import { findStartObstacle } from '../starts/obstacles.ts'
 import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
 interface NodeCause {
@@ -55,9 +58,16 @@ const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
   const line = findExitCause(node)
   if (line === undefined) return null
   const logged = findLoggedCause(listSignalsSinceStart(node.signals.value))
-  // An empty disk of a voter is for the recovery of the quorum to judge. Formatting it by hand can lose the metadata.
-  const hasAdvice = logged?.line === line && logged.cause.kind !== 'blank-disk'
-  return { kind: 'exited', because: stripLogTimestamp(line), advice: hasAdvice ? logged.cause.advice : null }
+  return {
+    kind: 'exited',
+    because: stripLogTimestamp(line),
+    advice: logged?.line === line ? findLoggedCure(node) : null,
+  }
+}
+
+const findObstacleCause = (now: Survey, node: ClusterNode): Cause | null => {
+  const obstacle = findStartObstacle(now, node)
+  return obstacle && { kind: obstacle.kind, because: obstacle.because, advice: obstacle.cure }
 }
 
 const findCutOff = (now: Survey, broker: number | null): Cause | null => {
@@ -96,7 +106,8 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
   const isFailing = broker === null ? node.roles.includes('broker') || isNodeDown(node) : !isBrokerUp(now, broker)
   if (!isFailing || isScaleDownLeftover(node)) return []
 
-  const classified = broker === null ? null : toBrokerCause(now, node, classifyFailure(now, broker))
+  const classified =
+    broker === null ? findObstacleCause(now, node) : toBrokerCause(now, node, classifyFailure(now, broker))
   // An empty disk does not make a broker exit, so its log may show a second cause.
   const logged = classified === null || classified.kind === 'blank-disk' ? findCauseInLog(now, node) : null
   const repeated = areVotersMissing(now) ? null : describeRepeatedError(node)
@@ -108,9 +119,9 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
     repeated !== null && { kind: 'repeated-error', because: repeated, advice: null },
   ])
 
-  // Without a quorum, drop the causes that only say so: the diagnosis already reports the lost quorum.
+  // If the quorum is lost, drop the causes that only say so: the diagnosis already reports that.
   return causes
-    .filter(({ because }) => hasQuorum(now) || !NO_QUORUM_PATTERN.test(because))
+    .filter(({ because }) => !isQuorumLost(now) || !NO_QUORUM_PATTERN.test(because))
     .map((cause) => ({ node: node.name, broker, ...cause }))
 }
 

@@ -8,11 +8,11 @@ import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionT
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
-import { findConnectionFailure, getBrokerStatus, isOutOfService } from '../brokers/status.ts'
+import { findConnectionFailure, getBrokerStatus, isOutOfService, isQuorumLost } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { isMisadvertised } from '../survey-views.ts'
 import type { ClientFinding } from './client-findings.ts'
-import { doesBrokerAnswer, isQuorumLost } from './rules.ts'
+import { doesBrokerAnswer } from './rules.ts'
 
 export interface ClientImpact {
   /** The overall result. `not checked` means that the cluster has no partitions. */

@@ -7,7 +7,7 @@ import { advise, asNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { hasFacts, listIdlessStoppedNodes, listUnmatchedBrokerNodes } from '../../model/facts.ts'
-import { isKnownFalse, isKnownTrue, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownTrue, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
@@ -210,9 +210,6 @@ export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: Ru
   if (isBroken === null) return { result: 'UNKNOWN', detail: because }
   return isBroken ? failCheck(because) : passCheck(examined, because, skipCheck(because))
 }
-
-export const isQuorumLost = ({ coordination }: Survey): boolean =>
-  coordination.known && isKnownFalse(coordination.value.quorum)
 
 /** Whether a broker is seen to answer. This also works without a quorum, where no broker counts as up. */
 export const doesBrokerAnswer = ({ brokers }: Survey): boolean =>

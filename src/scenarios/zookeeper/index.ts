@@ -4,11 +4,11 @@
 // Most of this file is its diagnosis rules.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
+import { isQuorumLost } from '../../judgement/brokers/status.ts'
 import {
   areAllDisksUninspected,
   type DiagnosisFacts,
   type DiagnosisRule,
-  isQuorumLost,
   mayHaveData,
   RULE_NOT_APPLICABLE,
   type RuleResult,
@@ -42,6 +42,7 @@ import {
 } from '../../judgement/quorum/identity.ts'
 import { adviseOnDetachedBrokers } from '../../judgement/quorum/metadata-doubts.ts'
 import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
+import { findQuorumRefusal } from '../../judgement/quorum/repairs.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
 import { describeLoggedDamage, findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -61,6 +62,7 @@ import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../scenario.ts'
+import { leaderlessQuorumRule } from './leaderless.ts'
 import { QUORUM_STEPS } from './steps.ts'
 
 /** Returns the cluster.id that ZooKeeper has, or else the one that the brokers report. */
@@ -389,12 +391,18 @@ export const zookeeperScenario: Scenario = {
     rules: [
       clusterIdChangedRule,
       metadataLostRule,
+      leaderlessQuorumRule,
       quorumLostRule,
       stalledControllerRule,
       quorumNodeDownRule,
       brokerDetachedRule,
     ],
-    applies: (now) => classifyQuorumFailure(now),
+    applies: (now) => {
+      const failure = classifyQuorumFailure(now)
+      const refusal = 'target' in failure ? findQuorumRefusal(now, failure.target) : null
+      // The reason of the diagnosis already names the obstacles, so only their cure is left to say.
+      return refusal === null ? failure : { blocked: refusal.hint }
+    },
   },
   example: (now) => projectQuorumLost(now),
   // With --snapshot, kdr also needs the permission to put that copy on the disk of a stopped node.

@@ -25,6 +25,7 @@ import {
   waitForReregistration,
   waitForSnapshotSessions,
 } from '../../steps/quorum/brokers.ts'
+import { QUORUM_DEAD_END_WATCH } from '../../steps/quorum/dead-ends.ts'
 import { compareLeaderEpochs, recordLeaderEpochs } from '../../steps/quorum/epochs.ts'
 import { captureQuorumEvidence } from '../../steps/quorum/evidence.ts'
 import { identifyFailedQuorum } from '../../steps/quorum/failed-quorum.ts'
@@ -63,8 +64,8 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
     makeRoom: fullDisks.makeRoom,
     copyReplicas: copyBeforeQuorumStart(disks, hasMetadata),
 
-    repairByCase: decisions.repairByCase,
-    repairExitedNodes: repairExitedNodes(inputs),
+    repairByCase: { ...decisions.repairByCase, watch: QUORUM_DEAD_END_WATCH },
+    repairExitedNodes: { ...repairExitedNodes(inputs), watch: QUORUM_DEAD_END_WATCH },
     replaceVoters: replaceVotersOfLostDisks(inputs),
 
     ...watchNodes(watchedNodes, {

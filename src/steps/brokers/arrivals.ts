@@ -27,9 +27,7 @@ const explainFailedStart = (now: Survey, { broker, member }: FailedBroker, progr
 }
 
 export interface BrokerArrivals extends ArrivalWatch {
-  /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
-  readonly listFailed: () => readonly number[]
-  /** Those among them that only took too long, and so may still arrive at any moment. */
+  /** Those among the failed brokers that only took too long, and so may still arrive at any moment. */
   readonly listOverdue: () => readonly number[]
 }
 

@@ -17,15 +17,17 @@ import {
   forEach,
   type RunbookPart,
   type Step,
+  type StepResolution,
   waitFor,
 } from '../../engine/step.ts'
-import { adviseManualRepair } from '../../judgement/brokers/classify-failure.ts'
+import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   findMissedFact,
   findMissedPing,
   findUnknownStatus,
   getBrokerStatus,
   isBrokerUp,
+  isBrokerWithoutNode,
   isOutOfService,
 } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
@@ -45,10 +47,11 @@ import {
   planStartOrder,
 } from '../../judgement/plans/start-order.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
+import { adviseBrokerCures } from '../../judgement/starts/cures.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
-import { advise, joinAdvice, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -162,6 +165,32 @@ const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerSt
   }
 }
 
+/** Refuses to go on if no broker runs, none is starting by itself, and kdr may start none. */
+const refuseIfNoneCanStart = (
+  now: SurveyWith<'brokers'>,
+  dead: readonly number[],
+  gone: readonly number[],
+): StepResolution<never> | null => {
+  const brokers = listAllBrokerIds(now).filter((id) => !gone.includes(id) && !isBrokerWithoutNode(now, id))
+  const blockers = brokers.flatMap((broker) => {
+    const { restart, because } = classifyFailure(now, broker)
+    return dead.includes(broker) && restart === 'no' ? [describeStart({ broker, because })] : []
+  })
+  if (isProjected(now) || brokers.length === 0 || blockers.length < brokers.length) return null
+  return {
+    blocked: advise`no broker runs, and none may start: ${joinAdviceTruncated(blockers, 3)}`,
+    hint: adviseOnMissingBrokers(now, brokers),
+  }
+}
+
+/** Says what to change first, and how to go on, if these brokers are not back. */
+export const adviseOnMissingBrokers = (now: Survey, brokers: readonly number[]): Message => {
+  const cures = adviseBrokerCures(now, brokers)
+  const giveUp = kdr('recover', 'multi-broker', '--gone', brokers.join())
+  const repair = cures === null ? 'repair it and resume the run' : advise`${cures}. Then resume the run`
+  return adviseManualRepair(now, brokers) ?? advise`${repair}; if it will never come back: ${giveUp}`
+}
+
 /**
  * Builds the step that plans a start order. `plan-starts` is the first plan. `plan-rest` follows the elections, when
  * brokers on empty disks may start too.
@@ -188,7 +217,8 @@ export const planBrokerStarts = (
         .filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
       const unread =
         brokers.length === 0 ? null : (findUnknownStatus(now, brokers) ?? findMissedFact(now, 'partitions'))
-      if (unread !== null) return unread
+      const obstacle = unread ?? refuseIfNoneCanStart(now, brokers, gone)
+      if (obstacle !== null) return obstacle
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
@@ -384,9 +414,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
       // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.
       if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
-
-      const byHand = `repair it and resume the run; if it will never come back, start a new run with --gone ${ids.join()}`
-      return { blocked, hint: adviseManualRepair(now, ids) ?? byHand }
+      return { blocked, hint: adviseOnMissingBrokers(now, ids) }
     },
     preview: ({ brokers }) => advise`repair first: ${joinAdvice(brokers, '; ')}`,
     expect: (now) =>

@@ -5,6 +5,7 @@
 // stuck, is a "second failure". The run then ends, and kdr names the command that recovers from both failures.
 //
 // A failure ends the run only once it has lasted for its `grace` period.
+
 import type { Decision, FailureWatch, Step, WatchedFailure } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findConnectionFailure, getBrokerStatus } from '../../judgement/brokers/status.ts'
@@ -20,6 +21,7 @@ import {
   type PreexistingProblems,
 } from '../../judgement/preexisting.ts'
 import { findMetadataLossProof, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { adviseCures } from '../../judgement/starts/cures.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise } from '../../model/advice.ts'
 import { hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
@@ -29,6 +31,7 @@ import { countMajority } from '../../model/quorum.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
 import { getNodeState, isAutoRestarting } from '../nodes.ts'
+import { findQuorumDeadEnd } from '../quorum/dead-ends.ts'
 
 /** The nodes that a run is recovering. A failure of any other node is a second failure. */
 export interface RunSubjects {
@@ -107,6 +110,8 @@ const findQuorumFailure = (
   )
   const down = all.filter(staysDown)
   const stalled = getZooKeeperView(now)?.stalled?.because
+  const deadEnd = findQuorumDeadEnd(now, voters !== undefined)
+  if (deadEnd !== null) return voters === undefined ? asSecondFailure(deadEnd) : deadEnd
   // A run that does not recover the quorum tolerates a failed quorum node, as long as the quorum works.
   if (voters === undefined) {
     if (down.length > 0 && now.coordination.known && isKnownFalse(now.coordination.value.quorum)) {
@@ -153,6 +158,14 @@ const findBrokerFailure = (
   return relapse ?? null
 }
 
+/** Returns a failure if the step waits for replicas that only a broker could show, and no broker will run. */
+const findNoBrokerLeft = (now: SurveyWith<'members'>, step: Step): WatchedFailure | null => {
+  const nodes = listNodesWithRole(now, 'broker')
+  if (!step.awaitsIsr || now.partitions.known || nodes.length === 0 || !nodes.every(staysDown)) return null
+  const repair = adviseCures(now, nodes)
+  return { ...toNodeFailure('no broker runs, and none is starting', true), ...(repair !== null && { repair }) }
+}
+
 const findRegistryFailure = (now: SurveyWith<'members'>): WatchedFailure | null => {
   const lost = listNodesWithRole(now, 'schema-registry').find(staysDown)
   return lost === undefined ? null : toNodeFailure(describeDownNode(lost), mayPlatformRetry(lost))
@@ -197,6 +210,7 @@ const createFailureDetector = (step: Step, subjects: RunSubjects) => {
     const found =
       (hasFacts(now, 'members') ? findQuorumFailure(now, subjects, isVerifying) : null) ??
       (hasFacts(now, 'brokers') ? findBrokerFailure(now, subjects, step, isVerifying) : null) ??
+      (hasFacts(now, 'members') ? findNoBrokerLeft(now, step) : null) ??
       (needsRegistries && hasFacts(now, 'members') ? findRegistryFailure(now) : null) ??
       (step.proves === undefined ? null : findStuckReplicas(now))
     return found && { ...found, grace: Math.max(found.grace, minGrace) }

@@ -7,6 +7,7 @@ import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findExitCause } from '../../judgement/brokers/exit-cause.ts'
+import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import {
   BROKER_STARTUP_MS,
@@ -68,11 +69,12 @@ const findLogRecoveryLine = ({ signals }: ClusterNode): string | undefined =>
 
 /** A loading broker's position, without the time and the thread of its line. So a restart repeats the same positions. */
 const LOAD_POSITION_PATTERN = /(?:Log(?:Loader)? partition=|Completed load of|Recovering|Attempting recovery)[^"]*/
+const DURATION_PATTERN = /\d+ ?ms\b/g
 
 /** Returns how far the broker has loaded its logs, as a sign of progress. After a crash, that may take hours. */
 export const findLogRecoveryActivity = (node: ClusterNode): { readonly activity?: string } => {
   const line = findLogRecoveryLine(node)
-  return omitUndefined({ activity: line?.match(LOAD_POSITION_PATTERN)?.[0] ?? line })
+  return omitUndefined({ activity: line?.match(LOAD_POSITION_PATTERN)?.[0].replace(DURATION_PATTERN, '') ?? line })
 }
 
 /**
@@ -106,10 +108,10 @@ export const checkBrokerRejoined = (
     // Where the platform restarts the broker, one exit with NODEEXISTS is no reason to give up.
     if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
 
-    // If a restart cannot help, or needs the operator to `confirm` a repair, pass on the advice (`instead`).
-    const { because, restart, confirm, instead } = classifyFailure(now, broker)
-    const repair = (restart === 'no' || confirm) && instead !== null && { repair: instead }
-    return { state: 'not-started', detail, fatalReason: `${name} exited again: ${because}`, ...repair }
+    const failure = classifyFailure(now, broker)
+    const repair = getCure(failure) ?? undefined
+    const fatalReason = `${name} exited again: ${failure.because}`
+    return { state: 'not-started', detail, fatalReason, ...omitUndefined({ repair }) }
   }
 
   // Right after a start, the log may still end with errors of the previous process. Until the new process has had time
@@ -177,6 +179,8 @@ export interface ArrivalWatch {
   readonly onStart: (broker: number) => void
   /** Like `checkBrokerRejoined`, but also done if the broker has failed to start. A later step reports it as missing. */
   readonly check: (now: Survey, broker: FailedBroker) => StepProgress
+  /** The brokers that have failed to start. The list only grows, so that no start moves before a pending wait. */
+  readonly listFailed: () => readonly number[]
 }
 
 interface OutageOptions {
@@ -325,6 +329,11 @@ export const startFailedBroker = ({
         if (arrivals !== undefined && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
           return {
             nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}`,
+            warning: true,
+          }
+        if (arrivals?.listFailed().includes(broker) && classifyFailure(now, broker).mayRecur)
+          return {
+            nothing: `NOT BACK: this run already started ${name}, and it did not reach the quorum`,
             warning: true,
           }
 

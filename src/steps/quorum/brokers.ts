@@ -32,7 +32,7 @@ import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
-import { advise, joinAdvice, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
+import { advise, joinAdvice, joinAdviceTruncated, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
   explainUnread,
@@ -50,6 +50,7 @@ import { watchArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import { type BrokerOutage, filterDeadBrokers } from '../brokers/outage.ts'
 import {
+  adviseOnMissingBrokers,
   type BrokerRevival,
   describeBrokerState,
   planBrokerStarts,
@@ -382,11 +383,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       // `next` has the words of the command that the diagnosis recommends, such as `recover disk-full`.
       if (['disk-full', 'multi-broker'].includes(world.diagnose(now).next[1] ?? '')) return { blocked }
 
-      return {
-        blocked,
-        hint: advise`repair it and resume the run; if it will never come back:
-            ${kdr('recover', 'multi-broker', '--gone', ids.join(','))}`,
-      }
+      return { blocked, hint: adviseOnMissingBrokers(now, ids) }
     },
     preview: ({ left }) => advise`repair first: ${joinAdvice(left, '; ')}`,
     expect: (now) => outage.value().dead.reduce((after, { broker }) => projectBrokerBack(after, broker), now),

@@ -1,11 +1,13 @@
 // The first step of a quorum recovery. It decides once which quorum has failed, which nodes are broken, and which
 // "case" this is: the kind of failure, which selects the repair. Later steps read that decision.
+
 import { type Decision, decide, type Step, type StepResolution, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
 import { listEnclosedEmptyNodes, sortByPodOrder } from '../../judgement/quorum/pod-order.ts'
 import { canOutvoteRebuild } from '../../judgement/quorum/rebuild-plan.ts'
+import { findQuorumRefusal } from '../../judgement/quorum/repairs.ts'
 import {
   classifyQuorumFailure,
   formatQuorumName,
@@ -89,6 +91,8 @@ export const resolveFailedQuorum = (
   const classified = classifyQuorumFailure(now, hasSnapshot)
   const judged = ifNeeded && 'nothingToRecover' in classified ? { target: toRecoveredQuorum(now) } : classified
   if (!('target' in judged)) return judged
+  const refusal = findQuorumRefusal(now, judged.target)
+  if (refusal !== null) return refusal
   if (!now.brokers.known)
     return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: adviseOnUnknown(now.brokers) }
 

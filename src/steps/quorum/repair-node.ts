@@ -5,6 +5,7 @@
 // of a controller itself: it tells the operator when that is safe, and prints the command.
 //
 // The field `member` is the name of a node. The "late" nodes are combined nodes that lack records of other brokers.
+
 import { compact } from '../../collections.ts'
 import { type RunbookPart, type Step, type StepProgress, type StepResolution, waitFor } from '../../engine/step.ts'
 import { describeFullDisk, formatManualRepair } from '../../judgement/brokers/classify-failure.ts'
@@ -22,7 +23,7 @@ import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.
 import { adviseOnAddressSwap, needsHeadStart } from '../../judgement/quorum/address-swap.ts'
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { listEmptyServersAhead } from '../../judgement/quorum/pod-order.ts'
-import { findQuorumRepair } from '../../judgement/quorum/repairs.ts'
+import { findQuorumRepair, findVoterObstacle, refuseVoterStarts } from '../../judgement/quorum/repairs.ts'
 import {
   formatQuorumName,
   getQuorumStatus,
@@ -31,6 +32,7 @@ import {
   isSilentController,
   QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
+import { findCure } from '../../judgement/starts/cures.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -133,6 +135,7 @@ const checkNodeStarted = (now: Survey, { failedQuorum, disks, member }: QuorumNo
     ({ name, disk }) =>
       disk === 'intact' &&
       observeNode(now, name)?.state === 'stopped' &&
+      findVoterObstacle(now, name) === null &&
       !startsLaterAsBroker(now, { disks, member: name }),
   )
   if (observed?.state !== 'running' || stillToStart.length === 0 || !quorum.known || quorum.value.hasQuorum === true)
@@ -160,11 +163,12 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (observed === null || !quorum.known)
     return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
-  if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
+  if ((observed.state === 'stopped' && !isAutoRestarting(observed.node)) || findVoterObstacle(now, name) !== null) {
     const exit = valueForDisplay(observed.node.lastExit, null)
     const line = getLastLogSignal(observed.node)
     const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}${line === undefined ? '' : `: ${line}`}`
-    return { state: 'not-started', detail: text, fatalReason: text }
+    const repair = findCure(now, observed.node)
+    return { state: 'not-started', detail: text, fatalReason: text, ...(repair !== null && { repair }) }
   }
 
   const { hasQuorum, members, majority } = quorum.value
@@ -261,6 +265,7 @@ const resolveNodeStart = (
   now: Survey,
   inputs: QuorumNodeInputs,
   commands: PlatformCommands,
+  isLastStart: boolean,
 ): StepResolution<QuorumNodeTarget> => {
   const { member, failedQuorum } = inputs
   const repair = findQuorumRepair(now)
@@ -268,6 +273,11 @@ const resolveNodeStart = (
 
   const observed = observeNode(now, member)
   if (!hasFacts(now, 'members') || observed === null) return unknownNodeState(member)
+  if (findVoterObstacle(now, member) !== null && !listScaledAwayVoters(now).has(member)) {
+    // The other nodes start first. A dry run does not refuse either, so that an unattended run starts them.
+    const refusal = refuseVoterStarts(now, [member])
+    return isLastStart && !isProjected(now) ? refusal : { nothing: refusal.blocked, warning: true }
+  }
   if (observed.state !== 'stopped' && !needsNewPod(now, observed.node))
     return { nothing: `${member} is ${observed.state}` }
   if (isAutoRestarting(observed.node)) return { nothing: `the platform is starting ${member}` }
@@ -334,7 +344,7 @@ export const startQuorumNode = (
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
     resolve: async (world) => {
       const resolution = await resolveFromQuorumSurvey(world, (now) =>
-        resolveNodeStart(now, inputs, world.platform.commands),
+        resolveNodeStart(now, inputs, world.platform.commands, id === 'start-member-again'),
       )
       if (
         'target' in resolution &&
@@ -395,7 +405,7 @@ export const startQuorumNode = (
       if (!tried || id !== 'start-member' || progress.fatalReason === undefined) return progress
       return {
         state: 'done',
-        detail: advise`${progress.fatalReason}: kdr finds out why once the others run`,
+        detail: advise`${progress.fatalReason}: kdr looks for the cause after the other starts`,
         warning: true,
       }
     },
@@ -420,9 +430,10 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
       if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(now, member) }
       const { state, fatalReason } = checkNodeStarted(now, inputs)
       if (state === 'done') return { nothing: `${member} runs` }
+      if (findVoterObstacle(now, member) !== null) return { nothing: `${member} was not started` }
       return fatalReason === undefined
         ? { target: { member } }
-        : { nothing: advise`${fatalReason}: kdr finds out why once the others run`, warning: true }
+        : { nothing: advise`${fatalReason}: kdr looks for the cause after the other starts`, warning: true }
     },
     preview: (_, commands) => ({
       sentence: `wait until ${member} serves or waits for the other nodes`,

@@ -22,7 +22,9 @@ import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { type QuorumGuardTarget, quorumStartGuards } from '../../judgement/guards/start-stop.ts'
 import { findForeignEnsemble, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
+import { findVoterObstacle } from '../../judgement/quorum/repairs.ts'
 import { getQuorumStatus, hasKnownQuorum } from '../../judgement/quorum/status.ts'
+import { adviseCures } from '../../judgement/starts/cures.ts'
 import { findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
@@ -46,6 +48,7 @@ import {
 } from '../nodes.ts'
 import { surveyUntil } from '../polling.ts'
 import {
+  listEmptyQuorumNodes,
   listFailedNodesWithData,
   QUORUM_ASPECTS,
   type QuorumStepInputs,
@@ -149,7 +152,10 @@ const resolveExitCause = async (
     return { nothing: `${member} is ${observed.state}` }
 
   const target = toQuorumNodeTarget(now, nodeInputs, null)
-  if (target.disk === 'blank') return { nothing: `${member} has no data to move` }
+  if (findVoterObstacle(now, member) !== null) return { nothing: `${member} needs another repair first` }
+  // A node that was empty all along has not exited because of its data, and would exit again.
+  if (target.disk === 'blank' && !listEmptyQuorumNodes(nodeInputs.failedQuorum.value()).includes(member))
+    return { nothing: `${member} has no data to move` }
   if (wasKilled(observed.node)) return { nothing: `${member} was killed, and did not fail on its data` }
 
   const exitSignal = await readExitSignal(world, member).catch(errorMessage)
@@ -164,11 +170,14 @@ const resolveExitCause = async (
     return { ...unexplained, blocked: `${member} exits at every start, and kdr could not read its log: ${exitSignal}` }
 
   const line = exitSignal.line.trim()
-  if (nodeInputs.failedQuorum.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data')
+  if (nodeInputs.failedQuorum.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data') {
+    const withLogs = await world.survey([...QUORUM_ASPECTS, 'signals'])
+    const cure = adviseCures(withLogs, compact([findNodeByName(withLogs, member)]))
     return {
       blocked: `${member} exits at every start: ${line}`,
-      hint: `repair the cause that its log shows (${logs}), then resume`,
+      hint: cure === null ? `repair the cause that its log shows (${logs}), then resume` : advise`${cure}. Then resume`,
     }
+  }
 
   const [refusal] = quorumWithoutNodeGuard.check(now, target)
   if (refusal !== undefined)
@@ -262,6 +271,16 @@ const isCrashingController = (now: Survey, member: string): boolean => {
   )
 }
 
+const listExitedNodes = (now: Survey, inputs: QuorumStepInputs): string[] => {
+  const quorum = inputs.failedQuorum.valueOrNull()
+  const isDown = (member: string) =>
+    mayHaveExited(now, { ...inputs, member }) || findVoterObstacle(now, member) !== null
+  return [
+    ...listFailedNodesWithData(quorum).filter((member) => isDown(member) || isCrashingController(now, member)),
+    ...listEmptyQuorumNodes(quorum).filter(isDown),
+  ]
+}
+
 const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
   const files = repairControllerFiles(inputs, 'files-again')
   return compact([
@@ -274,7 +293,7 @@ const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
 
 /**
  * Returns the steps that repair and restart each quorum node that exited after its start. They run after every node
- * with data was started. For example, ZooKeeper exits at every start if a full disk has truncated its transaction log.
+ * was started. For example, ZooKeeper exits at every start if a full disk has truncated its transaction log.
  * If the others have quorum, kdr moves that data aside, and the leader sends all data again.
  */
 export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
@@ -284,8 +303,7 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
     sample: () => repairExitedNode({ ...inputs, member: SAMPLE_NAME }),
     readsSurvey: true,
     items: (now) =>
-      listFailedNodesWithData(inputs.failedQuorum.valueOrNull())
-        .filter((member) => mayHaveExited(now, { ...inputs, member }) || isCrashingController(now, member))
+      listExitedNodes(now, inputs)
         .sort((a, b) => Number(isLateNode(inputs, b)) - Number(isLateNode(inputs, a)))
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
   })

@@ -293,6 +293,12 @@ export interface ReplicaOnDisk {
   readonly end: number
   /** From log-start-offset-checkpoint, if the log begins before its first segment, as a tiered one does. */
   readonly logStart?: number
+  /** The base offset of the first segment. Omitted if it is 0. */
+  readonly firstSegment?: number
+  /** With `firstSegment`: the offset of the first entry in leader-epoch-checkpoint, if that file has one. */
+  readonly firstEpochStart?: number
+  /** If the epochs begin before that segment: the broker has written a checkpoint since the folder last changed. */
+  readonly hasRunSinceChange?: true
   /**
    * From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no
    * checkpoint has it.

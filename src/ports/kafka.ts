@@ -84,6 +84,12 @@ export interface OffsetResult extends TopicPartition {
   readonly timestamp?: Instant
 }
 
+/**
+ * An epoch before every real one. It ends where the first epoch that the leader knows begins. -1 would not do, because
+ * it means that there is no epoch (LeaderEpochFileCache.endOffsetFor).
+ */
+export const BEFORE_FIRST_EPOCH = -2
+
 /** The offset at which a leader epoch ended in a partition, as OffsetForLeaderEpoch reports it. */
 export interface EpochEndResult extends TopicPartition {
   readonly endOffset: Known<bigint>

@@ -20,6 +20,7 @@ import { describeKafkaRawContract } from './kafka-raw.contract.ts'
 import { describePlatformContract } from './platform.contract.ts'
 import { describeRebuildContract } from './rebuild.contract.ts'
 import { describeRegistryContract } from './registry.contract.ts'
+import { describeRemovedSegmentsContract } from './removed-segments.contract.ts'
 import { type ClusterSubject, toClusterSubject } from './subject.ts'
 
 interface ProcessSubject {
@@ -97,6 +98,7 @@ export const describeProcessContracts = (kafka: LabVersion): void =>
     describeKafkaBackupContract(kafka, subject)
     describeKafkaRawContract(kafka, subject)
     describeDegradedKafkaContract(kafka, subject)
+    describeRemovedSegmentsContract(kafka, subject)
     describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () =>
       describeCoordinationContract(kafka, subject),
     )

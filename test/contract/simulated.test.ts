@@ -10,6 +10,7 @@ import { describeKafkaRawContract } from './kafka-raw.contract.ts'
 import { describePlatformContract } from './platform.contract.ts'
 import { describeRebuildContract } from './rebuild.contract.ts'
 import { describeRegistryContract } from './registry.contract.ts'
+import { describeRemovedSegmentsContract } from './removed-segments.contract.ts'
 import { describeLockContract, describeRunStoreContract, LOCK_TARGET } from './run-store.contract.ts'
 import { describeStatefulSetContract } from './stateful-set.contract.ts'
 import type { ClusterSubject } from './subject.ts'
@@ -23,6 +24,7 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
   describeKafkaBackupContract(name, setUp)
   describeKafkaRawContract(name, setUp)
   describeDegradedKafkaContract(name, setUp)
+  describeRemovedSegmentsContract(name, setUp)
   if (mode === 'zookeeper') describeCoordinationContract(name, setUp)
   const applications = [{ name: 'billing', topic: 'bills', replicas: 2 }]
   describeRebuildContract(name, async () => ({

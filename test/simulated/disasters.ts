@@ -60,6 +60,8 @@ const copyLogs = ({ now }: SimCluster, disk: Iterable<[SimPartition, ReplicaLog]
     [...disk].map(([partition, log]) => {
       const copy = Object.assign(new ReplicaLog(), { damage: log.damage })
       copy.follow(log, now)
+      copy.startAt(log.firstEpochStart, now)
+      copy.removed = log.removed
       return [partition, copy]
     }),
   )

@@ -6,7 +6,14 @@ import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { MAX_EARLIER_EPOCHS } from '../../model/leader-epochs.ts'
 import { GIB, type Instant, MIB, seconds } from '../../units.ts'
 import { type FileByteRange, readRangeBatch } from './file-ranges.ts'
-import { CLEAN_SHUTDOWN_FILE, completeLogDirReplicas, parsePartitionDirName, pickRemoteStart } from './replicas.ts'
+import {
+  CLEAN_SHUTDOWN_FILE,
+  completeLogDirReplicas,
+  HIGH_WATERMARK_FILE,
+  parsePartitionDirName,
+  pickLogBeginning,
+  RECOVERY_POINT_FILE,
+} from './replicas.ts'
 import { findSegmentEnds, type RangeContent, type SegmentFile } from './segment-ends.ts'
 import { EMPTY_SEGMENT_END } from './segments.ts'
 import type { DiskShell } from './shell.ts'
@@ -23,7 +30,8 @@ const FULL_SCAN_MAX_BYTES = MIB
  * - `h`: a partition and its high watermark.
  * - `s`: a partition and its log start offset.
  * - `p`: a partition's folder, its last segment and that segment's size, the leader epoch, the topic id, the size of
- *   the index, the first offset of the epoch, the segment's modification time, the first segment, and the earlier epochs.
+ *   the index, the first offset of the epoch, the segment's modification time, the first segment, the first offset of
+ *   the first epoch, `ran` if a checkpoint is newer than the folder, and the earlier epochs.
  *
  * An unreadable folder makes the script fail, so that it is not mistaken for a missing one. Sizes come from `stat`
  * where possible, because BusyBox's `wc` reads the whole file.
@@ -47,21 +55,23 @@ for d in "$@"; do
       for f in "$p/." "$p/leader-epoch-checkpoint" "$p/partition.metadata"; do
         [ -x "$p" ] && { [ ! -e "$f" ] || [ -r "$f" ]; } || { echo "cannot read $f" >&2; exit 1; }
       done
-      s=; s0=; e=-; b0=-; t=-; i=0; h=; j=0
+      s=; s0=; e=-; b0=-; t=-; i=0; h=; j=0; b1=-; r=-
       for f in "$p"/${'[0-9]'.repeat(20)}.log; do s=$f; s0=\${s0:-$f}; done
       case $s in *].log) continue ;; esac
       [ -f "$p/leader-epoch-checkpoint" ] && while read -r a b || [ -n "$a" ]; do
         case $a$b in *[!0-9-]*) continue ;; esac
         [ -n "$b" ] || continue
-        [ "$j" -gt 0 ] && h=$h$e:$b0,
+        [ "$j" -gt 0 ] && h=$h$e:$b0, || b1=$b
         [ "$j" -gt ${MAX_EARLIER_EPOCHS} ] && h=\${h#*,}
         e=$a; b0=$b; j=$((j + 1))
       done < "$p/leader-epoch-checkpoint"
       [ -f "$p/partition.metadata" ] && while read -r k v || [ -n "$k" ]; do [ "$k" = topic_id: ] && case $v in '' | *[[:space:]]*) ;; *) t=$v ;; esac; done < "$p/partition.metadata"
+      # shellcheck disable=SC3013 # Every shell has -nt, and POSIX since 2024.
+      { [ "$l/${HIGH_WATERMARK_FILE}" -nt "$p" ] || [ "$l/${RECOVERY_POINT_FILE}" -nt "$p" ]; } && r=ran
       z=$(measure "$s") || z='- -'
       m=\${z#* }; z=\${z% *}
       [ "$z" != - ] && [ "$z" -gt ${FULL_SCAN_MAX_BYTES} ] && i=$(measure "\${s%.log}.index") || i=0
-      echo "p\${p##*/} \${s##*/} $z $e $t \${i% *} $b0 $m \${s0##*/} \${h%,}"
+      echo "p\${p##*/} \${s##*/} $z $e $t \${i% *} $b0 $m \${s0##*/} $b1 $r \${h%,}"
     done
   done
 done
@@ -105,7 +115,7 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
       const [name = '', segment = '', bytes, epoch, topicId, indexSize, ...rest] = line.slice(1).split(' ')
-      const [epochStart, modified, firstSegment = '', earlierEpochs] = rest
+      const [epochStart, modified, firstSegment = '', firstEpochStart, ran, earlierEpochs] = rest
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: parseInteger(epoch), epochStart: parseInteger(epochStart) }
@@ -119,7 +129,12 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       const optional = omitUndefined({
         modifiedAt: parseSeconds(modified) ?? undefined,
         earlierEpochs: earlierEpochs || undefined,
-        ...pickRemoteStart(logStarts.get(name), firstSegment),
+        ...pickLogBeginning({
+          firstSegment,
+          checkpointed: logStarts.get(name),
+          firstEpochStart: parseInteger(firstEpochStart) ?? undefined,
+          hasRunSinceChange: ran === 'ran',
+        }),
       })
       return [
         {

@@ -52,11 +52,15 @@ export const completeLogDirReplicas = (
 
 export const CLEAN_SHUTDOWN_FILE = '.kafka_cleanshutdown'
 export const HIGH_WATERMARK_FILE = 'replication-offset-checkpoint'
+export const RECOVERY_POINT_FILE = 'recovery-point-offset-checkpoint'
 export const LOG_START_FILE = 'log-start-offset-checkpoint'
 const EPOCH_CHECKPOINT_FILE = 'leader-epoch-checkpoint'
 const PARTITION_METADATA_FILE = 'partition.metadata'
 
 const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).catch(onCode(null, 'ENOENT'))
+
+const readChangeTime = async (path: string): Promise<number> =>
+  (await stat(path).catch(onCode(null, 'ENOENT')))?.mtimeMs ?? 0
 
 const readTextOrNull = async (path: string): Promise<string | null> =>
   (await readFileOrNull(path))?.toString('utf8') ?? null
@@ -85,19 +89,45 @@ interface PartitionFiles {
   /** The text of partition.metadata. */
   readonly metadata: string | null
   readonly firstSegment: string
+  /** When a file last entered or left the folder. Omitted if that is not known. */
+  readonly changedAt?: number
   /** The last segment. */
   readonly segment: { readonly name: string; readonly end: SegmentEnd; readonly modifiedAt: number }
 }
 
+interface LogBeginningFiles {
+  /** The name of the first segment. */
+  readonly firstSegment: string
+  /** The offset in log-start-offset-checkpoint. */
+  readonly checkpointed: number | undefined
+  readonly firstEpochStart: number | undefined
+  readonly hasRunSinceChange: boolean
+}
+
 /**
- * Returns the checkpoint's log start offset if it lies before the first local segment, as it does with tiered storage.
- * An offset that kafka-delete-records has set lies within the local segments, and is left out.
+ * Returns the fields that say where a log begins. The checkpoint's offset counts only if it lies before the first local
+ * segment, as it does with tiered storage. An offset that kafka-delete-records has set lies within the local segments.
  */
-export const pickRemoteStart = (
-  checkpointed: number | undefined,
-  firstSegment: string,
-): Pick<ReplicaOnDisk, 'logStart'> =>
-  checkpointed !== undefined && checkpointed < Number.parseInt(firstSegment, 10) ? { logStart: checkpointed } : {}
+export const pickLogBeginning = ({
+  checkpointed,
+  firstEpochStart,
+  hasRunSinceChange,
+  ...files
+}: LogBeginningFiles): Pick<ReplicaOnDisk, 'logStart' | 'firstSegment' | 'firstEpochStart' | 'hasRunSinceChange'> => {
+  const firstSegment = Number.parseInt(files.firstSegment, 10)
+  if (!(firstSegment > 0)) return {}
+  return {
+    firstSegment,
+    ...(firstEpochStart !== undefined && { firstEpochStart }),
+    ...(checkpointed !== undefined && checkpointed < firstSegment && { logStart: checkpointed }),
+    ...(hasRunSinceChange && (firstEpochStart ?? firstSegment) < firstSegment && { hasRunSinceChange }),
+  }
+}
+
+interface LogDirCheckpoints extends Readonly<Record<'watermarks' | 'starts', ReadonlyMap<string, number>>> {
+  /** When the broker last wrote one. Omitted if that is not known. */
+  readonly writtenAt?: number
+}
 
 /**
  * Returns the replica that these files describe, or none if the folder is not a partition. `starts` has the log start
@@ -105,7 +135,7 @@ export const pickRemoteStart = (
  */
 const toReplica = (
   files: PartitionFiles,
-  { watermarks, starts }: Readonly<Record<'watermarks' | 'starts', ReadonlyMap<string, number>>>,
+  { watermarks, starts, writtenAt: checkpointedAt = 0 }: LogDirCheckpoints,
   machineSince: number | null,
 ): ReplicaOnDisk[] => {
   const { name, epochs, metadata, segment } = files
@@ -119,7 +149,12 @@ const toReplica = (
     {
       ...parsed,
       ...last,
-      ...pickRemoteStart(starts.get(name), files.firstSegment),
+      ...pickLogBeginning({
+        firstSegment: files.firstSegment,
+        checkpointed: starts.get(name),
+        firstEpochStart: epochEntries.map((entry) => Number(entry.split(/\s+/)[1]))[0],
+        hasRunSinceChange: (files.changedAt ?? Number.POSITIVE_INFINITY) < checkpointedAt,
+      }),
       topicId: /^topic_id:\s*(\S+)/m.exec(metadata ?? '')?.[1] ?? null,
       end: end ?? Number(segment.name.slice(0, 20)),
       // Producers set these times, some of them in the future, but no record is newer than the file.
@@ -160,8 +195,9 @@ const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment']
 
 const readPartitionFiles = async (folder: string, name: string): Promise<PartitionFiles[]> => {
   const partitionDir = join(folder, name)
-  const [names, epochs, metadata] = await Promise.all([
+  const [names, changedAt, epochs, metadata] = await Promise.all([
     readdir(partitionDir),
+    readChangeTime(partitionDir),
     readTextOrNull(join(partitionDir, EPOCH_CHECKPOINT_FILE)),
     readTextOrNull(join(partitionDir, PARTITION_METADATA_FILE)),
   ])
@@ -175,6 +211,7 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
           name,
           epochs,
           metadata,
+          changedAt,
           firstSegment: segments[0] ?? last,
           segment: { name: last, ...(await readSegment(join(partitionDir, last))) },
         },
@@ -190,6 +227,9 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   // offset that kdr has read.
   const watermarks = parseOffsetCheckpoint(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
   const starts = parseOffsetCheckpoint(await readTextOrNull(join(folder, LOG_START_FILE)))
+  // A running broker keeps writing the first of these files, and a clean shutdown ends with the second.
+  const times = [HIGH_WATERMARK_FILE, RECOVERY_POINT_FILE].map((file) => readChangeTime(join(folder, file)))
+  const checkpoints = { watermarks, starts, writtenAt: Math.max(...(await Promise.all(times))) }
   const entries = await readdir(folder, { withFileTypes: true })
   const isClean = entries.some(({ name }) => name === CLEAN_SHUTDOWN_FILE)
   const names = entries.filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
@@ -198,7 +238,7 @@ export const readLogDirReplicas = async (folder: string): Promise<readonly Repli
   const found: ReplicaOnDisk[] = []
   for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
     const part = await Promise.all(some.map(({ name }) => readPartitionFiles(folder, name)))
-    found.push(...part.flat().flatMap((files) => toReplica(files, { watermarks, starts }, machineSince)))
+    found.push(...part.flat().flatMap((files) => toReplica(files, checkpoints, machineSince)))
   }
   return completeLogDirReplicas(found, watermarks, isClean)
 }

@@ -334,6 +334,7 @@ export class SimCluster {
       if (kind === 'foreign') this.drop(broker, partition)
       if (kind === 'foreign' || kind === 'missing') this.getLog(broker, partition).recreatedAt = this.now
       log.damage = null
+      log.removed &&= { ...log.removed, hasRunSince: true }
     }
   }
 

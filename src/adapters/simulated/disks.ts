@@ -6,6 +6,7 @@
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type DataFile, KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { EPOCH_CHECKPOINT } from '../../model/damaged-files/tiering.ts'
 import { METADATA_LOG_DIR, type ReplicaCopyFailure } from '../../model/disks.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeVolume, VolumeBacking } from '../../model/node.ts'
@@ -18,7 +19,7 @@ import { reconcileCluster } from './controller.ts'
 import { crashWithFault, getSecondLogDir, getSimDataDir, startSimNode } from './lifecycle.ts'
 import { formatDiskFullLog, SIM_FILE_DAMAGES } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
-import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
+import { hasNoPod, isInSecondLogDir, type ReplicaLog, type SimNode, type SimPartition } from './state.ts'
 import { SIM_LAST_ZXID } from './zookeeper.ts'
 
 export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
@@ -298,6 +299,17 @@ export const damageSimFiles = (
 export const hasDamagedFile = (node: SimNode, name: string): boolean =>
   damagedFiles.get(node)?.some((file) => file.name === name) === true
 
+const nameSegment = (baseOffset: number): string => `${String(baseOffset).padStart(20, '0')}.log`
+
+/** Lists the first segment of a partition's folder, and its leader epochs if segments were removed. */
+const listLogBeginning = ({ firstSegment, firstEpochStart }: ReplicaLog): readonly DataFile[] => {
+  const epochs = Buffer.from(`0\n1\n0 ${firstEpochStart}\n`)
+  return compact([
+    { name: nameSegment(firstSegment), bytes: 64, content: null },
+    firstSegment > 0 && { name: EPOCH_CHECKPOINT, bytes: epochs.length, content: epochs },
+  ])
+}
+
 /**
  * Lists the files in a node's data directory. A damaged file contains only zeros. Of the intact files, only one segment
  * in each folder and one checkpoint are listed.
@@ -306,19 +318,19 @@ export const listSimDataFiles = (cluster: SimCluster, node: SimNode): readonly L
   if (node.disk === 'blank') return []
   const damagedPaths = (damagedFiles.get(node) ?? []).map(({ name }) => name.split('/'))
   const toFile = (name: string): DataFile => ({ name, bytes: 64, content: Buffer.alloc(64) })
-  const listFolder = (name: string, baseOffset: number) => ({
+  const listFolder = (name: string, intact: readonly DataFile[]) => ({
     name,
-    files: [
-      { name: `${String(baseOffset).padStart(20, '0')}.log`, bytes: 64, content: null },
-      ...damagedPaths.flatMap(([folder, file]) => (folder === name && file ? [toFile(file)] : [])),
-    ],
+    files: [...damagedPaths.flatMap(([folder, file]) => (folder === name && file ? [toFile(file)] : [])), ...intact],
   })
 
   // If the metadata log has a snapshot, the segments before it are deleted, so the log begins at offset 10.
   const hasSnapshot = hasDamagedFile(node, SIM_FILE_DAMAGES.snapshot[0])
   const folders = compact([
-    ...listPartitionFolders(cluster, node).map((name) => listFolder(name, 0)),
-    cluster.mode === 'kraft' && listFolder(METADATA_LOG_DIR, hasSnapshot ? 10 : 0),
+    ...(node.role === 'broker' ? listHostedPartitions(cluster, node) : []).map((partition) =>
+      listFolder(`${partition.topic.name}-${partition.index}`, listLogBeginning(cluster.getLog(node.id, partition))),
+    ),
+    cluster.mode === 'kraft' &&
+      listFolder(METADATA_LOG_DIR, [{ name: nameSegment(hasSnapshot ? 10 : 0), bytes: 64, content: null }]),
     hasDamagedFile(node, 'lost+found') && { name: 'lost+found', files: [] },
   ])
 
@@ -342,6 +354,9 @@ export const moveSimFilesAside = (cluster: SimCluster, node: SimNode, names: rea
   // A broker loses each replica whose folder was moved.
   for (const partition of node.role === 'broker' ? listHostedPartitions(cluster, node) : []) {
     const folder = `${partition.topic.name}-${partition.index}`
+    const log = cluster.getLog(node.id, partition)
+    while (log.firstSegment < log.end && names.includes(`${folder}/${nameSegment(log.firstSegment)}`))
+      log.removed = { until: log.firstSegment + 1, hasRunSince: false }
     // With KRaft, a broker drops a folder without a topic id.
     if (isMoved(cluster.mode === 'kraft' ? `${folder}/partition.metadata` : folder)) cluster.drop(node.id, partition)
   }
@@ -380,6 +395,8 @@ export const copySimReplicas = (
       continue
     }
     targetLog.follow(sourceLog, cluster.now)
+    targetLog.startAt(sourceLog.firstEpochStart, cluster.now)
+    targetLog.removed = sourceLog.removed
     // The folder is no longer missing or of another topic. `damage` stays set, because it holds the old checkpoint.
     targetLog.damage &&= { ...targetLog.damage, kind: 'shortened' }
   }

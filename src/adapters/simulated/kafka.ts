@@ -366,8 +366,11 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   controllerMetadata: (controllers, signal) =>
     call('kafka.onRecord', signal, async () => readControllerMetadata(cluster, controllers)),
   offsets: (question, partitions, signal) =>
-    call('kafka.offsets', signal, () =>
-      Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal))),
+    call(
+      'kafka.offsets',
+      signal,
+      () => Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal))),
+      question.kind === 'local-start' ? 0 : undefined,
     ),
   endOfEpoch: (partitions, signal) =>
     call('kafka.endOfEpoch', signal, () =>

@@ -179,7 +179,10 @@ async function* streamDiskContents(cluster: SimCluster, { name, role, disk }: Si
 const OTHER_TOPIC_ID = 'b3RoZXItdG9waWMtaWQtMQ'
 
 const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
-  const { records, end, damage, recreatedAt } = cluster.getLog(broker, partition)
+  const { records, end, damage, recreatedAt, firstSegment, firstEpochStart, removed } = cluster.getLog(
+    broker,
+    partition,
+  )
   const highWatermark = cluster.getCheckpoint(broker, partition)
   if (damage?.kind === 'missing') return buildMissingReplica(partition.topic.name, partition.index, highWatermark)
   const last = records.at(-1)
@@ -193,6 +196,11 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     partition: partition.index,
     topicId: hasId ? topicId : null,
     end,
+    ...(firstSegment > 0 && {
+      firstSegment,
+      firstEpochStart,
+      ...(removed?.hasRunSince && { hasRunSinceChange: true }),
+    }),
     highWatermark,
     epoch: last?.epoch ?? null,
     epochStart: epochs.at(-1)?.offset ?? null,

@@ -301,8 +301,24 @@ export class ReplicaLog {
    */
   failedIn: { readonly boot: number; readonly epoch: number } | null = null
 
-  get start(): number {
+  /**
+   * Set once a program other than Kafka has removed the segments before `until`. The leader epochs still begin at the
+   * old log start offset. `hasRunSince` says whether the broker has loaded the log since.
+   */
+  removed: { readonly until: number; readonly hasRunSince: boolean } | null = null
+
+  /** The base offset of the first segment. Each record counts as a segment, and Kafka itself deletes none. */
+  get firstSegment(): number {
+    return Math.min(this.removed?.until ?? 0, this.end)
+  }
+
+  /** The offset of the first entry in leader-epoch-checkpoint, which Kafka moves with the log start offset. */
+  get firstEpochStart(): number {
     return this.#start
+  }
+
+  get start(): number {
+    return Math.max(this.#start, this.firstSegment)
   }
 
   get end(): number {
@@ -339,8 +355,9 @@ export class ReplicaLog {
     let agreed = Math.min(this.end, leader.end)
     while (agreed > 0 && this.records[agreed - 1] !== leader.records[agreed - 1]) agreed -= 1
     this.records.length = agreed
+    this.removed &&= { ...this.removed, until: this.firstSegment }
     for (let at = agreed; at < leader.end; at += 1) this.records.push(leader.records[at] as SimRecord)
-    this.startAt(leader.start, now)
+    if (this.removed === null || leader.start > this.start) this.startAt(leader.start, now)
     this.producers.clear()
     for (const [id, batches] of leader.producers) this.producers.set(id, batches)
   }
@@ -352,7 +369,7 @@ export class ReplicaLog {
   endOfEpoch(epoch: number): { readonly epoch: number; readonly end: number } {
     let end = this.end
     while (end > 0 && (this.records[end - 1] as SimRecord).epoch > epoch) end -= 1
-    return { epoch: this.records[end - 1]?.epoch ?? epoch, end }
+    return { epoch: this.records[end - 1]?.epoch ?? epoch, end: end === 0 ? this.firstEpochStart : end }
   }
 }
 

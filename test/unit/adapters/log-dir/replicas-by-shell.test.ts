@@ -1,7 +1,7 @@
 // Reads the log directories of a broker with shell commands, as in a pod, and from a tar, as from a Docker engine. The
 // result must equal a direct read of the files, for short segments and, through their index, for long ones.
 import { execFile, spawn } from 'node:child_process'
-import { mkdirSync, readFileSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, symlinkSync, truncateSync, utimesSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
 import path from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
@@ -80,6 +80,24 @@ describe('reading a log directory through a shell, as in a pod', () => {
     const expected = [{ epoch: 39, epochStart: 390, earlierEpochs: expect.stringMatching(/^7:70,8:80,.*,38:380$/) }]
     expect(await readReplicasByShell(here, [root])).toMatchObject(expected)
     expect(await readLogDirReplicas(root)).toMatchObject(expected)
+  })
+
+  it('reads where a log and its leader epochs begin, and whether the broker has run since the folder changed', async () => {
+    writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
+    writeFileSync(path.join(root, 'recovery-point-offset-checkpoint'), '0\n0\n')
+    for (const name of ['orders-0', 'orders-1'])
+      partition('', name, { [segment(40)]: '', [segment(60)]: '', 'leader-epoch-checkpoint': '0\n2\n3 7\n5 50\n' })
+    utimesSync(path.join(root, 'orders-1'), new Date(0), new Date(0))
+    utimesSync(path.join(root, 'recovery-point-offset-checkpoint'), new Date(5000), new Date(5000))
+
+    const expected = sorted(await readLogDirReplicas(root))
+    const beginning = { firstSegment: 40, firstEpochStart: 7 }
+    expect(expected).toMatchObject([beginning, beginning])
+    expect(expected.map(({ hasRunSinceChange }) => hasRunSinceChange)).toEqual([undefined, true])
+    expect(sorted(await readReplicasByShell(here, [root]))).toEqual(expected)
+    const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(root), path.basename(root)])
+    const fromTar = await readTarReplicas((options) => readTarEntries(tar.stdout, options), null, null)
+    expect(fromTar).toMatchObject([beginning, beginning])
   })
 
   it('takes the time of the file for a record whose producer has set a time in the future', async () => {

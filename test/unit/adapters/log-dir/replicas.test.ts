@@ -90,7 +90,16 @@ describe("reading a broker's log directory", () => {
         machineSince,
         modifiedAt: machineSince,
       },
-      { ...none, topic: 'orders', partition: 1, topicId: null, end: 20, highWatermark: 0, written: null },
+      {
+        ...none,
+        topic: 'orders',
+        partition: 1,
+        topicId: null,
+        end: 20,
+        firstSegment: 20,
+        highWatermark: 0,
+        written: null,
+      },
     ])
   })
 

@@ -65,11 +65,15 @@ const listUnformattedDirs = (survey: Survey): readonly string[] =>
     .flatMap(({ volumes }) => volumes)
     .flatMap(({ path, state }) => (lacksIdentity(state) ? path : []))
 
-/** Finds the damages in the files of a node's log directories, with the help of its log. */
+/**
+ * Finds the damages in the files of a node's log directories, with the help of its log. `trimmed` names the partitions
+ * whose leader has old records that the node lacks.
+ */
 export const findDamagedFiles = (
   now: Survey,
   dirs: readonly LogDirFiles[],
   signals: readonly LogSignal[],
+  trimmed: readonly string[] = [],
 ): readonly DamageFinding[] => {
   const died = hasDied(signals)
   const isTiered = (topic: string) => isTopicTiered(now, topic)
@@ -77,7 +81,7 @@ export const findDamagedFiles = (
   const findings = listFileDamages(usesKraft(now)).flatMap(({ id, signature, find }) => {
     const lines = listDamageLines(signals).filter((line) => signature?.test(line))
     return dirs.flatMap((dir) =>
-      (find?.({ dir, dirs, lines, died, isTiered, isUnformatted: unformatted.includes(dir.path) }) ?? []).map(
+      (find?.({ dir, dirs, lines, died, isTiered, trimmed, isUnformatted: unformatted.includes(dir.path) }) ?? []).map(
         ({ damaged, names, partition = null, unconfirmed }): DamageFinding => ({
           damage: id,
           dir: dir.path,

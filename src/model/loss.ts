@@ -134,10 +134,16 @@ export const decideLoss = ({ findings, shortfalls = [], isComplete }: LossWitnes
   return buildLoss({ records, why, partitions, ...mergeAcksLimits(current) }, isProven && !isLowerBound)
 }
 
+/** Adds up two counts of different records. */
+export const addLostRecords = (first: LostRecords, second: LostRecords): LostRecords => {
+  const partitions = { ...first }
+  for (const [name, lost] of Object.entries(second)) partitions[name] = (partitions[name] ?? 0) + lost
+  return partitions
+}
+
 /** Adds up the losses of two incidents, which have lost different records. */
 export const addLosses = (first: Loss, second: Loss): Loss => {
-  const partitions = { ...first.partitions }
-  for (const [name, lost] of Object.entries(second.partitions)) partitions[name] = (partitions[name] ?? 0) + lost
+  const partitions = addLostRecords(first.partitions, second.partitions)
   const why = unique(compact([first.why, second.why])).join('; ') || null
   const records = (first.records ?? 0) + (second.records ?? 0)
   return buildLoss(

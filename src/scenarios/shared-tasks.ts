@@ -9,6 +9,7 @@ import { checkAffectedGroups } from '../steps/checks/affected-groups.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
 import { createLossMeter, requireFullBaseline } from '../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../steps/checks/newest-backup.ts'
+import { checkOldRecords } from '../steps/checks/old-records.ts'
 import {
   checkStability,
   type RecoveryCriteria,
@@ -16,7 +17,7 @@ import {
   verifyRecovery,
 } from '../steps/checks/verify-recovery.ts'
 import { electPreferredLeaders } from '../steps/partitions/preferred-leaders.ts'
-import { createReplicaDisks } from '../steps/partitions/replica-disks.ts'
+import { createReplicaDisks, type ReplicaDisks } from '../steps/partitions/replica-disks.ts'
 import type { Millis } from '../units.ts'
 import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 
@@ -42,10 +43,18 @@ export const watchNodes = <Name extends string>(
  * elected, and the cluster must stay healthy. `getBroker` names the broker that gets its partitions back, or null for
  * all.
  */
-export const wireVerification = (criteria: RecoveryCriteria, getBroker: () => number | null, stability: Millis) => ({
+export const wireVerification = (
+  criteria: RecoveryCriteria,
+  disks: ReplicaDisks,
+  getBroker: () => number | null,
+  stability: Millis,
+) => ({
   sendCanary: sendCanaryRecords(criteria),
   verify: verifyRecovery(criteria),
-  electPreferredLeaders: electPreferredLeaders({ getBroker }),
+  electPreferredLeaders: [
+    electPreferredLeaders({ getBroker, leaderStarts: disks.leaderStarts }),
+    checkOldRecords(disks, criteria.through),
+  ],
   checkStability: checkStability({ ...criteria, interval: stability }),
   checkGroups: checkAffectedGroups(criteria),
 })
@@ -79,7 +88,7 @@ export const prepareBrokerRecovery = (
       recordState: [priorProblems.step, requireFullBaseline(disks.record('record-replicas'), failed.before)],
       saveEvidence: captureBrokerEvidence(brokerInputs).step,
     },
-    verification: wireVerification({ ...criteria, priorProblems }, () => failed.value().broker, stability),
+    verification: wireVerification({ ...criteria, priorProblems }, disks, () => failed.value().broker, stability),
     watchedNodes: { brokers: criteria.through, priorProblems },
   }
 }

@@ -47,6 +47,7 @@ type ClientFindingKind =
   | 'group-may-reset'
   | 'idle-group-outside-log'
   | 'internal-topic-not-creatable'
+  | 'trimmed-replica'
 
 export interface ClientFinding {
   readonly kind: ClientFindingKind
@@ -455,11 +456,11 @@ export const judgeClients = (
 }
 
 /**
- * Whether clients suffer from this finding until a person acts. Other kinds of finding may be normal for the cluster,
- * or end by themselves.
+ * Whether clients suffer from this finding, or soon will, until a person acts. Other kinds of finding may be normal for
+ * the cluster, or end by themselves.
  */
 export const needsRepair = ({ kind }: ClientFinding): boolean =>
-  kind === 'group-outside-log' || kind === 'unresponsive-broker'
+  kind === 'group-outside-log' || kind === 'unresponsive-broker' || kind === 'trimmed-replica'
 
 /** Returns the finding that changes the verdict of the servers, or undefined if their verdict stays. */
 export const findVerdictFinding = ({ verdict }: Diagnosis, { findings }: ClientReport): ClientFinding | undefined =>

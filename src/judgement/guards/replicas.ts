@@ -354,7 +354,10 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
     // folder that seems to have the wrong id may then be the right one, so it does not count.
     const lacking = behind.find(
       (each) =>
-        each.harmful && each.lost && isOrMayBeLeader(each) && (eligible !== null || each.copy.damage !== 'foreign'),
+        each.harmful &&
+        (each.lost || each.oldRecords !== undefined) &&
+        isOrMayBeLeader(each) &&
+        (eligible !== null || each.copy.damage !== 'foreign'),
     )
     return lacking === undefined || !whole.some((copy) => copy.broker === broker) ? [] : [{ name, lacking }]
   })
@@ -392,8 +395,18 @@ const checkUnreadFollower = (
   return refuseAsDataLoss(because, listNames(atRisk), adviseReadableDisk(), true)
 }
 
+/** Refuses if the broker lacks old records of a running leader, and kdr has found no room to fetch them again. */
+const checkUnrepairedReplicas = ({ unrepaired }: ReplicaFacts, broker: number): GuardRefusal | null => {
+  const found = unrepaired?.get(broker)
+  return found === undefined ? null : refuseAsDataLoss(found.because, found.partitions, found.instead)
+}
+
 const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): Refusals => {
-  const asFollower = [checkLeaderEnds(now, facts, broker), checkRunningDisks(now, facts, broker)]
+  const asFollower = [
+    checkLeaderEnds(now, facts, broker),
+    checkRunningDisks(now, facts, broker),
+    checkUnrepairedReplicas(facts, broker),
+  ]
   // `noEmptyDiskLeaderGuard` keeps a broker from leading with a disk that is empty or not mounted. Its other disks may
   // still have records that a leader lacks.
   const disk = getDiskFitness(findBrokerNode(now, broker))

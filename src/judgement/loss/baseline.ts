@@ -39,6 +39,8 @@ export interface PartitionBaseline {
   readonly marks: readonly BaselineLogMark[]
   /** The highest log start offset that a disk had saved, or null if none had one. Older journals lack this field. */
   readonly logStart: number | null
+  /** The offset from which Kafka should have every record, if a disk lacked old ones. Older journals lack it. */
+  readonly oldestOffset: number | null
   /** The highest log end offset of any disk. Without the ISR, the marks may end before it. Older journals lack it. */
   readonly longestEnd: number
   /** The number of acknowledged records that no disk had any more. */
@@ -181,6 +183,7 @@ export const buildPartitionBaseline = (
     diskEpoch,
     marks,
     logStart: logStarts.length > 0 ? Math.max(...logStarts) : null,
+    oldestOffset: compared.oldestOffset,
     longestEnd: Math.max(0, ...copies.map(({ end }) => end)),
     missing,
     damaged: unread.length > 0 || hasRecordsWithoutMark ? null : damaged,
@@ -200,6 +203,7 @@ export const buildCommittedBaseline = (
   leaderEpoch: null,
   diskEpoch: -1,
   logStart: null,
+  oldestOffset: null,
   longestEnd: 0,
   marks: copies.flatMap((copy) => {
     const committed = stopped.includes(copy.broker) ? Math.min(copy.end, copy.highWatermark ?? 0) : 0

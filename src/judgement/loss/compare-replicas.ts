@@ -6,7 +6,8 @@
 // 2. Take the highest checkpointed high watermark as the committed offset.
 // 3. For each copy, find the copies that have more records. Ignore extra records that provably were never acknowledged
 //    (`wasNeverCommitted`).
-// 4. A copy that no other copy is ahead of is "whole". Any other copy that Kafka may elect is "behind".
+// 4. A copy is "whole" if no other copy is ahead of it, and none of those has old records that were removed from it
+//    (removed-segments.ts). Any other copy that Kafka may elect is "behind".
 // 5. Committed records beyond the longest log are "missing": no disk has them.
 //
 // In a copy, `epoch` is the latest leader epoch that it knows, `written` is the epoch of its last record, and
@@ -23,6 +24,7 @@ import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import { buildTopicIdInference } from './folder-identity.ts'
+import { compareBeginnings, type OldestRecords, type TrimmedLeader } from './removed-segments.ts'
 
 /** One listing of the disks of a broker. */
 export interface DiskListing {
@@ -232,6 +234,13 @@ export interface FailedReplicaCopy extends ReplicaCopyFailure {
   readonly to: number
 }
 
+/** Replicas of one broker that lack old records of their leaders, and that it has no room to fetch again. */
+export interface UnrepairedReplicas {
+  readonly partitions: readonly string[]
+  readonly because: string
+  readonly instead: string
+}
+
 /** What a run has read of the replicas. */
 export interface ReplicaFacts {
   /** The listings of the disks, by broker id. A broker without an entry was not listed. */
@@ -253,6 +262,10 @@ export interface ReplicaFacts {
   readonly copyFailures?: ReadonlyMap<string, readonly FailedReplicaCopy[]>
   /** The number of missing records whose loss the operator has accepted, by partition name. */
   readonly accepted?: ReadonlyMap<string, number>
+  /** The leaders whose oldest segments were removed, by partition name. */
+  readonly trimmedLeaders?: ReadonlyMap<string, TrimmedLeader>
+  /** By broker id. */
+  readonly unrepaired?: ReadonlyMap<number, UnrepairedReplicas>
 }
 
 /** A broker that was in sync, and lacks records of another disk. */
@@ -270,6 +283,8 @@ export interface IncompleteReplica {
   readonly mayBeCut: boolean
   /** False if the broker leaves the eligible leader replicas (ELR) when it starts, and so cannot be elected. */
   readonly mayLead: boolean
+  /** Set if the copy lacks the oldest records of `ahead`: their number. */
+  readonly oldRecords?: number
 }
 
 /** The result of comparing all copies of one partition. */
@@ -287,13 +302,17 @@ export interface ReplicaComparison extends PartitionIdentity {
   readonly unread: readonly number[]
   /** The copies that have every record of any disk, except those that were provably never acknowledged. */
   readonly whole: readonly ReplicaCopy[]
-  /** The copies that Kafka may elect although they lack records. */
+  /** The copies that Kafka may elect although they lack records, and all that lack old ones. */
   readonly behind: readonly IncompleteReplica[]
   /** The highest offset that a checkpoint calls committed. */
   readonly committed: number
   /** The number of committed records that no disk has any more. */
   readonly missing: number
   readonly copyFailures: readonly FailedReplicaCopy[]
+  /** Set if no copy has both the oldest and the newest records. The whole copies then have the newest. */
+  readonly lostOldest: OldestRecords | null
+  /** The offset from which Kafka should have every record, or null if no copy lacks old ones. */
+  readonly oldestOffset: number | null
 }
 
 /**
@@ -413,17 +432,30 @@ const compareCopies = (
     return lacksCommitted(copy, other) || copy.broker === subject.lastLeader || mayHaveLostRecords(other, copy)
   }
 
-  const behind = copies.filter(mayBeElected).flatMap((copy): IncompleteReplica[] => {
-    const copiesAhead = listAhead(copy)
-    const harmful = copiesAhead.find((other) => isHarmful(copy, other))
-    const ahead = harmful ?? copiesAhead[0]
-    const mayBeCut = copiesAhead.some((other) => mayHaveLostRecords(other, copy))
-    const lost = mayBeCut || copiesAhead.some((other) => lacksCommitted(copy, other))
-    const mayLead = !leavesElrAtStart(now, subject, copy)
-    return ahead === undefined
-      ? []
-      : [{ copy, ahead, lost, mayBeCut, mayLead, harmful: mayLead && harmful !== undefined }]
-  })
+  const longest = copies.filter((copy) => listAhead(copy).length === 0)
+  const { trimmed, ...oldest } = compareBeginnings(now, copies, longest)
+  const findTrimmed = (copy: ReplicaCopy) => trimmed.find((each) => each.copy === copy)
+
+  const behind = copies
+    .filter((copy) => mayBeElected(copy) || findTrimmed(copy))
+    .flatMap((copy): IncompleteReplica[] => {
+      const copiesAhead = listAhead(copy)
+      const harmful = copiesAhead.find((other) => isHarmful(copy, other))
+      const ahead = harmful ?? copiesAhead[0]
+      const mayBeCut = copiesAhead.some((other) => mayHaveLostRecords(other, copy))
+      const lost = mayBeCut || copiesAhead.some((other) => lacksCommitted(copy, other))
+      const mayLead = !leavesElrAtStart(now, subject, copy)
+      const old = findTrimmed(copy)
+      // Following a leader does not bring old records back, so such a copy may lead later even if it may not now.
+      if (old !== undefined) {
+        const isEligible = mayBeElected(copy)
+        const risk = { lost: lost && isEligible, mayBeCut, mayLead: true, harmful: isEligible }
+        return [{ copy, ahead: old.ahead, ...risk, oldRecords: old.records }]
+      }
+      return ahead === undefined
+        ? []
+        : [{ copy, ahead, lost, mayBeCut, mayLead, harmful: mayLead && harmful !== undefined }]
+    })
 
   const isLost = (broker: number): boolean => isDataProvenLost(now, broker, gone) || isBrokerWithoutNode(now, broker)
   return {
@@ -439,8 +471,9 @@ const compareCopies = (
     unread: replicas.filter((broker) => !copies.some((copy) => copy.broker === broker) && !isLost(broker)),
     copyFailures: failures,
     // If an attempt to copy has found different records at one offset, no copy has every record.
-    whole: failures.some(({ diverged }) => diverged) ? [] : copies.filter((copy) => listAhead(copy).length === 0),
+    whole: failures.some(({ diverged }) => diverged) ? [] : longest.filter((copy) => !findTrimmed(copy)),
     behind,
+    ...oldest,
     committed,
     missing: Math.max(0, committed - Math.max(0, ...copies.map(({ end }) => end))),
   }
@@ -531,6 +564,8 @@ const DAMAGE_TEXTS: Readonly<Record<NonNullable<ReplicaCopy['damage']>, string>>
 export const describeReplicaDamage = ({ broker, damage }: ReplicaCopy): string =>
   `broker ${broker} ${damage === null ? 'is behind' : DAMAGE_TEXTS[damage]}`
 
-export const describeIncompleteReplica = (name: string, { copy, ahead }: IncompleteReplica): string =>
-  `${name}: ${describeReplicaDamage(copy)}, ` +
-  `and lacks ${plural(Math.max(1, ahead.end - findCommonEndOffset(copy, ahead)), 'record')} of broker ${ahead.broker}`
+export const describeIncompleteReplica = (name: string, { copy, ahead, oldRecords }: IncompleteReplica): string =>
+  oldRecords !== undefined
+    ? `${name}: broker ${copy.broker} lacks the oldest ${plural(oldRecords, 'record')} of broker ${ahead.broker}`
+    : `${name}: ${describeReplicaDamage(copy)}, ` +
+      `and lacks ${plural(Math.max(1, ahead.end - findCommonEndOffset(copy, ahead)), 'record')} of broker ${ahead.broker}`

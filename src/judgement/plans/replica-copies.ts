@@ -27,6 +27,8 @@ export interface PlannedReplicaCopy {
   readonly to: ReplicaCopy
   /** False if there is no sign of whether the lacking records were acknowledged. */
   readonly isRequired: boolean
+  /** Set if the target lacks the oldest records of the source: their number. */
+  readonly oldRecords?: number
 }
 
 /** Whether the broker is stopped, and its platform will not start it. */
@@ -46,28 +48,31 @@ export const hasSafeLeader = (live: ReadonlySet<number>, { whole, eligible, cras
  * Whether the copy must not be made because the target's folder, or a disk that kdr could not read, may have more
  * records than the source. After a copy the target would look complete, and the safety checks before its start would
  * miss that risk. A `foreign` folder lacks the id of this topic, and copies are "contested" if their topic ids differ.
+ * The target may also have old records that were removed from the source.
  */
 const wouldHideDoubt = (compared: ReplicaComparison, to: ReplicaCopy, from: ReplicaCopy): boolean =>
   (to.damage !== null && compared.unread.length > 0) ||
   (to.damage === 'foreign' && (compared.eligible === null || to.foreignRecords > from.end)) ||
-  listContestedCopies(compared).length > 0
+  listContestedCopies(compared).length > 0 ||
+  (compared.lostOldest !== null && (to.firstSegment ?? 0) < Math.min(to.end, from.firstSegment ?? 0))
 
 /** Plans the copy that completes a replica from the furthest whole log. Returns null if kdr cannot make one. */
 export const planReplicaCopy = (
   now: Survey,
   compared: ReplicaComparison,
-  { copy: to, mayLead, harmful, mayBeCut }: IncompleteReplica,
+  { copy: to, mayLead, harmful, mayBeCut, oldRecords }: IncompleteReplica,
   isStopped = staysStopped,
 ): PlannedReplicaCopy | null => {
   const { name, whole, copyFailures } = compared
   if (!mayLead || !isStopped(now, to.broker) || !getDiskFitness(findBrokerNode(now, to.broker)).fit) return null
   const [from] = whole
-    .filter((copy) => isStopped(now, copy.broker) && !lacksTieredEpochs(now, copy) && compareLogEnds(copy, to) > 0)
+    .filter((copy) => isStopped(now, copy.broker) && !lacksTieredEpochs(now, copy))
+    .filter((copy) => oldRecords !== undefined || compareLogEnds(copy, to) > 0)
     .filter(({ broker }) => !copyFailures.some((failure) => failure.from === broker && failure.to === to.broker))
     .sort((a, b) => compareLogEnds(b, a) || a.broker - b.broker)
   return from === undefined || wouldHideDoubt(compared, to, from)
     ? null
-    : { name, from, to, isRequired: harmful || mayBeCut }
+    : { name, from, to, isRequired: harmful || mayBeCut, ...(oldRecords !== undefined && { oldRecords }) }
 }
 
 /** Lists the copies that kdr can make for the replicas of this partition that lack records. */

@@ -28,7 +28,8 @@ type PartitionSurvey = SurveyWith<'brokers' | 'partitions'>
  * seem so on a disk from a snapshot too, which only the leaders of other partitions reveal, once they are back.
  */
 const isEveryElectableWhole = (now: Survey, compared: ReplicaComparison): boolean => {
-  const { eligible, copies, whole, unread, missing } = compared
+  const { eligible, copies, whole, unread, missing, behind } = compared
+  if (behind.some(({ oldRecords }) => oldRecords !== undefined)) return false
   if (eligible === null || unread.length > 0 || missing > 0 || listContestedCopies(compared).length > 0) return false
   const longest = whole.filter((copy) => copies.every((other) => compareLogEnds(other, copy) <= 0))
   return eligible.every((id) =>
@@ -97,11 +98,15 @@ export const groupStarts = (
   const survivors = listLiveBrokers(now)
   const live = new Set(survivors)
   const stopped = listAllBrokerIds(now).filter((id) => staysStopped(now, id))
-  let waiting = order.map((start) => ({
-    ...start,
-    sensitive: listOrderSensitive(now, facts, start.broker, survivors).map(({ compared }) => compared),
-    mayJoin: isOrdinaryStart(now, start.broker) && !startsInTurn(now, start.broker),
-  }))
+  let waiting = order.map((start) => {
+    const { broker } = start
+    const sensitive = listOrderSensitive(now, facts, broker, survivors).map(({ compared }) => compared)
+    // The repair of a replica that lacks old records needs a leader.
+    const needsLeader = sensitive.some(({ behind }) =>
+      behind.some(({ copy, oldRecords }) => copy.broker === broker && oldRecords !== undefined),
+    )
+    return { ...start, sensitive, mayJoin: isOrdinaryStart(now, broker) && !startsInTurn(now, broker) && !needsLeader }
+  })
 
   const pickGroup = (): typeof waiting => {
     // Unclean election does not count here, because kdr switches it off once the first broker is up.

@@ -64,6 +64,8 @@ interface DamageSearch {
   readonly isUnformatted: boolean
   /** Tells whether a topic uses tiered storage. Returns undefined if that is not known. */
   readonly isTiered: (topic: string) => boolean | undefined
+  /** The partitions whose leader has old records that this node lacks. */
+  readonly trimmed: readonly string[]
 }
 
 export interface FileDamage {
@@ -252,6 +254,9 @@ const adviseQuorumFirst = (): Message =>
 
 /** The id of the damage in which ZooKeeper has transaction logs but no snapshot. */
 export const NO_ZOOKEEPER_SNAPSHOT = 'zookeeper-snapshot'
+
+/** The id of the damage in which a replica lacks old records of its leader. */
+export const REMOVED_SEGMENTS = 'removed-segments'
 
 export const FORMAT_IN_PLACE_ADVICE =
   'check that the disk is that of this broker and of this cluster, then write its meta.properties again, which deletes no record'
@@ -496,6 +501,17 @@ export const FILE_DAMAGES: readonly FileDamage[] = [
         ...toFolderSite(folder, file),
         unconfirmed: true,
       })),
+  },
+  // Kafka starts with such a replica, and logs nothing. The harm comes when it leads.
+  {
+    id: REMOVED_SEGMENTS,
+    signature: null,
+    cause: 'the oldest segments of a partition were removed',
+    condition: 'other-replica',
+    cure: 'the whole folder goes, and the broker copies the partition from its leader',
+    byHand: 'put the segments back, or move the folder out of the log directory while another broker leads it',
+    find: ({ dir, trimmed }) =>
+      trimmed.filter((name) => hasActiveFolder(dir, name)).map((name) => ({ ...toSite(name), partition: name })),
   },
   // The next two rows have no `find`, because the step `set-data-aside` moves ZooKeeper's data.
   {

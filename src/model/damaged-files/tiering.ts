@@ -24,7 +24,7 @@ export const RESTORE_EPOCHS_BY_HAND =
 const NEVER_TIERED_PATTERN = /^__(?:consumer_offsets|transaction_state|remote_log_metadata)-\d+$/
 
 /** Reads the log start offsets by folder. Kafka lists every tiered partition, and others after kafka-delete-records. */
-const readLogStarts = (dir: LogDirFiles): ReadonlyMap<string, number> => {
+export const readLogStarts = (dir: LogDirFiles): ReadonlyMap<string, number> => {
   const content = findFile(dir, 'log-start-offset-checkpoint')?.content
   const entries = content != null && isValidOffsetCheckpoint(content) ? listCheckpointEntries(content) : []
   return new Map(entries.map(([topic, partition, offset]) => [`${topic}-${partition}`, Number(offset)]))

@@ -115,7 +115,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
       requirePartitionLeaders(leaderless, decisions, 'demand-lost'),
     ],
 
-    ...wireVerification({ ...proof, priorProblems }, () => null, stability),
+    ...wireVerification({ ...proof, priorProblems }, disks, () => null, stability),
   })
 }
 

@@ -224,7 +224,7 @@ export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOpti
     loss: createLossMeter(disks, { doubt }),
   }
   const priorProblems = recordPriorProblems({ ...criteria, restarted: () => [] })
-  const verification = wireVerification({ ...criteria, priorProblems }, () => null, stability)
+  const verification = wireVerification({ ...criteria, priorProblems }, disks, () => null, stability)
 
   return {
     findStuckPartitions: stuck.step,

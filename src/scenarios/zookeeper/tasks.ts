@@ -12,6 +12,7 @@ import { checkAffectedGroups } from '../../steps/checks/affected-groups.ts'
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter, describeStaleLeaderRisk } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
+import { checkOldRecords } from '../../steps/checks/old-records.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { repairFullDisks } from '../../steps/disks/several-disks.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
@@ -88,7 +89,10 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
 
       sendCanary: sendCanaryRecords(proof),
       verify: verifyRecovery(proof),
-      checkStability: checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),
+      checkStability: [
+        checkOldRecords(disks, proof.through),
+        checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),
+      ],
       checkGroups: checkAffectedGroups(proof),
     }),
   }

@@ -3,13 +3,8 @@
 import type { Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { noEmptyDiskLeaderGuard } from '../../judgement/guards/partitions.ts'
-import {
-  hasFacts,
-  listAllBrokerIds,
-  listNodesWithRole,
-  listUnmatchedBrokerNodes,
-  type SurveyWith,
-} from '../../model/facts.ts'
+import { isWaitingFor } from '../../judgement/survey-views.ts'
+import { hasFacts, listNodesWithRole, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -40,22 +35,16 @@ const listUninspectedBrokers = (now: SurveyWith<'members'>): readonly ClusterNod
   hasUninspectedDeadBroker(now) ? listNodesWithRole(now, 'broker').filter(hasUninspectedDisks) : []
 
 /**
- * Returns the failed broker's node if kdr must read its disk before the start, for example because it may have the last
- * replica of a partition. Otherwise the list is empty.
+ * Returns the failed broker's node if kdr must read its disk before the start: it may have the last replica of a
+ * partition, or was scaled down, as it is for work on its files. Otherwise the list is empty.
  */
-const selectLastReplicaNode = (now: Survey, { broker }: FailedBroker): readonly ClusterNode[] => {
+const selectFailedNode = (now: Survey, { broker }: FailedBroker): readonly ClusterNode[] => {
   const node = findBrokerNode(now, broker)
   if (node === undefined || !hasUninspectedDisks(node) || isAutoRestarting(node)) return []
+  if (isWaitingFor(node, 'ScaledDown')) return [node]
   return noEmptyDiskLeaderGuard().check(now, { broker }).length > 0 || selectDisksToList(now, [broker]).includes(broker)
     ? [node]
     : []
-}
-
-/** Whether kdr needs to know the replicas on the disks, because a dead broker may have the last one of a partition. */
-const needsReplicaListing = (now: Survey): boolean => {
-  if (!hasFacts(now, 'brokers', 'partitions')) return true
-  const down = listAllBrokerIds(now).filter((id) => !isBrokerUp(now, id))
-  return selectDisksToList(now, down).length > 0
 }
 
 /** Surveys until the diagnosis is known, so that one slow answer does not decide it. */
@@ -79,10 +68,9 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step =>
       'kdr mounts each volume claim read-only, to see whose disk it is and that it has its data.',
     ...(single === undefined && { survey: surveyUntilDiagnosed, requires: 'one-disk' }),
     select: (now, world) => {
-      if (single !== undefined) return selectLastReplicaNode(now, single.from.value())
+      if (single !== undefined) return selectFailedNode(now, single.from.value())
       // With any other verdict, this run starts no broker.
       const mayStartBrokers = ['multi-broker', 'single-broker', 'unknown'].includes(world.diagnose(now).verdict)
       return mayStartBrokers ? listUninspectedBrokers(now) : []
     },
-    needsReplicas: needsReplicaListing,
   })

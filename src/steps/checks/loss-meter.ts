@@ -19,7 +19,14 @@ import {
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import { addDoubt, buildLossFinding, type LossFinding, type LostRecords, sumLostRecords } from '../../model/loss.ts'
+import {
+  addDoubt,
+  addLostRecords,
+  buildLossFinding,
+  type LossFinding,
+  type LostRecords,
+  sumLostRecords,
+} from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { Coverage } from '../../model/verdict.ts'
@@ -120,6 +127,7 @@ export const createLossMeter = (
       if (baselines.length === 0) return
 
       const now = await surveyWithPartitions(world)
+      await disks.leaderStarts.refresh(world, now)
       // Without the answers of the leaders, `judge` reports a doubt for each log that it has to compare.
       epochEndsNow = new Map()
       if (isProjected(now) || !hasFacts(now, 'partitions')) return
@@ -141,7 +149,9 @@ export const createLossMeter = (
     },
     judge: (now) => {
       judgedSurvey = now
-      const measured = measureRecordLoss(now, getFacts())
+      const lostOldest = disks.leaderStarts.countLost(listAllBaselines(getFacts()))
+      const atEnds = measureRecordLoss(now, getFacts())
+      const measured = { ...atEnds, partitions: addLostRecords(atEnds.partitions, lostOldest) }
       const showsNone = measured.doubts.length === 0 && sumLostRecords(measured.partitions) === 0
       return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null), atLeast())
     },

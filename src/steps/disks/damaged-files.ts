@@ -36,17 +36,23 @@ import {
   movesWholeDir,
   refuseUnmovableFindings,
 } from '../../judgement/damaged-files.ts'
-import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import { recordLossOnNodesGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
+import {
+  describeTrimmedReplica,
+  listLogBeginnings,
+  type TrimmedReplica,
+} from '../../judgement/loss/removed-segments.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { findLoggedDamage, isWaitingFor, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { KEPT_FILES_DIR, type LogDirFiles } from '../../model/damaged-files/formats.ts'
+import { REMOVED_SEGMENTS } from '../../model/damaged-files/table.ts'
 import { OLD_DISK_PREFIX } from '../../model/disks.ts'
 import type { UnreadFact } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
@@ -60,7 +66,8 @@ import {
   valueForDisplay,
   valueOrSafeChoice,
 } from '../../model/known.ts'
-import type { ClusterNode, LogSignal } from '../../model/node.ts'
+import { type ClusterNode, hasUninspectedDisks, type LogSignal } from '../../model/node.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -81,6 +88,7 @@ import {
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, listCrashLoopGuards, stopCurrentIncarnation } from './delete-leftovers.ts'
+import { checkRoomForRefetch, findTrimmedReplicas } from './trimmed-replicas.ts'
 
 interface FileRepairInputs {
   readonly member: () => string
@@ -101,6 +109,10 @@ interface FileRepairInputs {
 interface FileCheckState {
   signals: readonly LogSignal[]
   dirs: Known<readonly LogDirFiles[]>
+  /** The replicas that lack old records of their leaders. */
+  trimmed: readonly TrimmedReplica[]
+  /** What the question before the move says about them. */
+  refetchNotes: readonly string[]
   needsRepair: boolean
   /** Whether a pod or container of kdr has tried to read the files. */
   inspected: boolean
@@ -192,7 +204,34 @@ const findCrashLoop = async (
   return isServing(later, name) || observeNode(later, name)?.uid === observeNode(now, name)?.uid ? null : signals
 }
 
-const describeCheck = (member: string, { dirs }: FileCheckState, findings: readonly DamageFinding[]): string => {
+const listFindings = (now: Survey, { signals, trimmed }: FileCheckState, dirs: readonly LogDirFiles[]) =>
+  findDamagedFiles(now, dirs, signals, trimmed.map(formatPartition))
+
+/**
+ * Compares the beginnings of a broker's logs with those of their leaders. If kdr cannot reach the files from here, it
+ * goes by the replicas that a pod of its own has listed.
+ */
+const compareLogStarts = async (world: ReadWorld, now: Survey, { member, disks, state }: FileRepairContext) => {
+  const broker = findBrokerId(now, member())
+  if (broker === null) return []
+  disks.noteUnrepaired(broker, null)
+  if (state.dirs.known)
+    return findTrimmedReplicas(world, now, disks.leaderStarts, broker, listLogBeginnings(state.dirs.value))
+
+  const node = findNodeByName(now, member())
+  const list = (signal: AbortSignal) => world.platform.replicas(member(), signal)
+  const isInspected = node !== undefined && isWaitingFor(node, 'ScaledDown') && !hasUninspectedDisks(node)
+  // A replica that kdr misses here is found after the start, before any election.
+  const listed = isInspected ? await callWithin(world.clock, READ_TIMEOUT_MS, list).catch(() => []) : []
+  return findTrimmedReplicas(world, now, disks.leaderStarts, broker, listed)
+}
+
+const describeCheck = (
+  member: string,
+  { dirs, trimmed }: FileCheckState,
+  findings: readonly DamageFinding[],
+): string => {
+  if (!dirs.known && trimmed.length > 0) return joinTruncatedBy(trimmed, describeTrimmedReplica, 3)
   if (!dirs.known) return `the files of ${member} were not checked: ${dirs.why}`
   if (findings.length > 0) return describeFindings(findings).join('; ')
   if (dirs.value.length === 0) return `the files of ${member} were not checked: kdr found no log directory`
@@ -221,8 +260,13 @@ const checkFiles = (context: FileRepairContext): Step =>
         return nothingUnless(signals ?? findUnread('the quorum', [now.coordination]), `${member} is ${observed.state}`)
 
       Object.assign(state, { signals, dirs: await readNodeFiles(world, now, context) })
-      const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), signals)
-      state.needsRepair = state.dirs.known ? findings.length > 0 : findLoggedDamage(now, signals) !== null
+      const trimmed = await compareLogStarts(world, now, context)
+      if ('unknown' in trimmed) return trimmed
+      state.trimmed = trimmed
+      const findings = listFindings(now, state, valueForDisplay(state.dirs, []))
+      state.needsRepair = state.dirs.known
+        ? findings.length > 0
+        : trimmed.length > 0 || findLoggedDamage(now, signals) !== null
       return { target: { result: describeCheck(member, state, findings) } }
     },
     isRoutine: () => !context.state.needsRepair && valueForDisplay(context.state.dirs, []).length > 0,
@@ -241,7 +285,7 @@ interface CrashLoopTarget {
 const isRepaired = async (world: ReadWorld, now: Survey, context: FileRepairContext): Promise<boolean> => {
   if (isServing(now, context.member())) return true
   const dirs = await readNodeFiles(world, now, context)
-  return dirs.known && dirs.value.length > 0 && findDamagedFiles(now, dirs.value, context.state.signals).length === 0
+  return dirs.known && dirs.value.length > 0 && listFindings(now, context.state, dirs.value).length === 0
 }
 
 const stopCrashLoop = (context: FileRepairContext): Step =>
@@ -281,7 +325,7 @@ const inspectFiles = (context: FileRepairContext): Step =>
   act<{ readonly member: string; readonly paths: readonly string[] }>({
     id: 'look-at-files',
     title: 'Read the files of the node through a pod or container',
-    why: 'The log of the node shows a damaged file, and kdr cannot reach its disks from here.',
+    why: 'The node has a damaged file, and kdr cannot reach its disks from here.',
     effect: 'probe',
     aspects: ['members'],
     budget: { expected: seconds(15), deadline: minutes(20) },
@@ -305,7 +349,7 @@ const inspectFiles = (context: FileRepairContext): Step =>
     done: (now, { member }) => {
       const { state } = context
       if (!state.inspected) return { state: 'not-started', detail: `the files of ${member} were not read yet` }
-      const findings = findDamagedFiles(now, valueForDisplay(state.dirs, []), state.signals)
+      const findings = listFindings(now, state, valueForDisplay(state.dirs, []))
       return { state: 'done', detail: describeCheck(member, state, findings) }
     },
   })
@@ -364,6 +408,8 @@ const listMoveGuards = ({ disks }: FileRepairContext): readonly Guard<MoveFilesT
 const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolution<MoveFilesTarget> => {
   const [member, { state }] = [context.member(), context]
   const logged = findLoggedDamage(now, state.signals)
+  if (state.inspected && logged === null && state.trimmed.length > 0)
+    return { nothing: `NOT REPAIRED: ${describeCheck(member, state, [])}; kdr could not read its files`, warning: true }
   if (!state.inspected || logged === null) return { target: { member, uid: null, findings: [], left: [] } }
   const because = `${logged.damage.cause} (${logged.line}), but ${describeCheck(member, state, [])}`
   const hint = describeManualRepair(logged.damage)
@@ -392,7 +438,22 @@ const resolveFilesToMove = async (
   if (reread.known) state.dirs = reread
   if (!state.dirs.known) return resolveUnreadFiles(first, context)
 
-  const allFindings = findDamagedFiles(first, state.dirs.value, state.signals)
+  // The leaders may have changed since the check.
+  const trimmed = state.trimmed.length === 0 ? [] : await compareLogStarts(world, first, context)
+  if ('unknown' in trimmed) return trimmed
+  const found = listFindings(first, { ...state, trimmed }, state.dirs.value)
+  const { shortage, notes } = await checkRoomForRefetch(world, first, trimmed, found)
+  state.refetchNotes = notes
+  // The guard of the start then refuses it, so that other brokers can start first, and the operator can force it.
+  if (shortage !== null)
+    for (const broker of listBrokersOnNodes(first, [member])) disks.noteUnrepaired(broker, shortage)
+  const allFindings = found.filter(({ damage }) => shortage === null || damage !== REMOVED_SEGMENTS)
+  if (shortage !== null && allFindings.length === 0)
+    return {
+      nothing: `NOT MOVED: ${member} has no room to fetch ${joinTruncated(shortage.partitions, 3)} again`,
+      warning: true,
+    }
+
   // A finding may be unmovable only for lack of information (`lacksData`). kdr then surveys again for a while.
   const listUnmovable = (now: Survey) => listUnmovableFindings(now, observed.node, allFindings)
   const isDecided = (now: Survey) => !listUnmovable(now).some(({ lacksData }) => lacksData)
@@ -458,6 +519,7 @@ const moveFilesAside = (context: FileRepairContext): Step => {
       sentence: `move the damaged files of ${member} aside`,
       changes: compact([
         ...describeFindings(findings, ({ cure }) => `: ${cure}`),
+        ...state.refetchNotes,
         findings.length === 0 && 'kdr lists them once it has read them',
         ...left,
         `nothing is deleted: they stay in ${findings.some(movesWholeDir) ? `${OLD_DISK_PREFIX}*` : KEPT_FILES_DIR} of the log directory, which Kafka ignores`,
@@ -492,7 +554,15 @@ interface FileRepair {
 
 export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
   const dirs = unknown<readonly LogDirFiles[]>('not read yet', FILES_SOURCE)
-  const state: FileCheckState = { signals: [], dirs, needsRepair: false, inspected: false, kept: null }
+  const state: FileCheckState = {
+    signals: [],
+    dirs,
+    trimmed: [],
+    refetchNotes: [],
+    needsRepair: false,
+    inspected: false,
+    kept: null,
+  }
   const context = { ...inputs, state }
   const { round } = inputs
 

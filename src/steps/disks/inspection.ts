@@ -122,8 +122,6 @@ interface InspectionSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly survey?: (world: ReadWorld) => Promise<Survey>
   /** Picks the nodes whose disks kdr needs. */
   readonly select: (now: SurveyWith<'members'>, world: ReadWorld) => readonly ClusterNode[]
-  /** Whether kdr also lists the replicas of the brokers among them. By default it does. */
-  readonly needsReplicas?: (now: Survey) => boolean
   readonly metadataLog?: MetadataLogRequest
   /** What the task must have read in order not to fail. By default, it never fails. */
   readonly requires?: 'one-disk' | 'everything' | undefined
@@ -133,7 +131,6 @@ interface InspectionSpec extends Pick<Step, 'id' | 'title' | 'why'> {
 
 interface InspectionTarget {
   readonly members: readonly string[]
-  readonly replicas: boolean
 }
 
 export const buildDiskInspection = (spec: InspectionSpec): Step => {
@@ -166,7 +163,7 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
     nodes = isRepeat ? failedBefore : unique([...spec.select(now, world), ...failedBefore])
     return nodes.length === 0
       ? { nothing: 'kdr has already seen every disk that it needs' }
-      : { target: { members: listNames(nodes), replicas: spec.needsReplicas?.(now) ?? true } }
+      : { target: { members: listNames(nodes) } }
   }
 
   return act<InspectionTarget>({
@@ -181,9 +178,9 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
         'for each, kdr starts a pod that mounts its volume claims read-only, then deletes it',
       changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
     }),
-    act: async (world, { members, replicas }, signal) => {
+    act: async (world, { members }, signal) => {
       failures = null
-      const claims = nodes.map(({ name, roles }) => ({ name, replicas: replicas && roles.includes('broker') }))
+      const claims = nodes.map(({ name, roles }) => ({ name, replicas: roles.includes('broker') }))
       const ofDisks = await inspectVolumeClaims(world, claims, signal)
       const ofLogs = metadataLog
         ? await mapConcurrently(nodes.filter(metadataLog.isNeeded), PARALLEL_METADATA_READS, ({ name }) =>

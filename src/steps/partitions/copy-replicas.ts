@@ -64,7 +64,10 @@ const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): re
       from: locate(source),
       to: locate(target),
       folders: routeCopies.map(toFolder),
-      records: sumBy(routeCopies, ({ from, to }) => from.end - findCommonEndOffset(from, to)),
+      records: sumBy(
+        routeCopies,
+        ({ from, to, oldRecords = 0 }) => oldRecords + from.end - findCommonEndOffset(from, to),
+      ),
     })),
   )
 }

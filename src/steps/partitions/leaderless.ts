@@ -176,8 +176,12 @@ const findPartitionsLostWith = (
  * Builds a step that elects the preferred leaders early if some partition is lost for good. Such a run stops before it
  * reaches the usual election after the verification.
  */
-export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { outage }: LeaderlessInputs): Step =>
+export const electPreferredIfAnyLost = (
+  judged: Decision<LeaderlessVerdicts>,
+  { outage, disks }: LeaderlessInputs,
+): Step =>
   electPreferredLeaders({
+    leaderStarts: disks.leaderStarts,
     id: 'elect-beside-lost',
     title: 'Elect preferred leaders now if a partition is lost',
     getBroker: () => null,

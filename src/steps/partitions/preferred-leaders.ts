@@ -6,6 +6,7 @@ import { act, nothingUnless, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { describeTrimmedReplica } from '../../judgement/loss/removed-segments.ts'
 import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
@@ -17,6 +18,7 @@ import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
+import type { LeaderStarts } from './log-starts.ts'
 import { formatElectionCommand } from './tool-commands.ts'
 
 /** The number of partitions in a batch. On a disk that needs 4 ms for each file, clients wait about a second for it. */
@@ -144,6 +146,7 @@ const describePreferredElection = ({ broker, partitions }: PreferredElectionTarg
 interface PreferredElectionOptions {
   /** Returns the broker that gets its partitions back, or null for all brokers. */
   readonly getBroker: () => number | null
+  readonly leaderStarts: LeaderStarts
   readonly id?: 'elect-preferred' | 'elect-beside-lost'
   readonly title?: string
   /** Returns why there is no election at this point of the run, or null if there is one. */
@@ -156,6 +159,7 @@ interface PreferredElectionOptions {
  */
 export const electPreferredLeaders = ({
   getBroker,
+  leaderStarts,
   id = 'elect-preferred',
   title = 'Elect preferred leaders',
   skipReason,
@@ -183,10 +187,24 @@ export const electPreferredLeaders = ({
       const unreachable = listUnreachableBrokers(now)
       const ledByOthers = listNonPreferredLeaders(now, broker ?? undefined)
       // Leave out the partitions whose preferred leader clients could not reach.
-      const partitions = ledByOthers.filter(
-        (each) => !unreachable.some(({ id }) => id === table.find(each)?.replicas[0]),
-      )
+      const preferred = ledByOthers
+        .map(({ topic, partition }) => ({
+          topic,
+          partition,
+          broker: table.find({ topic, partition })?.replicas[0] ?? -1,
+        }))
+        .filter((replica) => !unreachable.some(({ id }) => id === replica.broker))
+
+      // Also leave out those whose preferred leader lacks old records, because the others would then delete them too.
+      const trimmed = await leaderStarts.findRunning(world, now, isProjected(now) ? [] : preferred)
+      if (!trimmed.known) return nothingUnless(findUnread('where the logs begin', [trimmed]), '')
+      const risky = new Set(trimmed.value.map(formatPartition))
+      const partitions = preferred
+        .filter((replica) => !risky.has(formatPartition(replica)))
+        .map(({ topic, partition }) => ({ topic, partition }))
       if (partitions.length > 0) return { target: { broker, partitions } }
+      if (risky.size > 0)
+        return { nothing: `NOT ELECTED: ${joinTruncatedBy(trimmed.value, describeTrimmedReplica, 3)}`, warning: true }
 
       const [first] = ledByOthers.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }

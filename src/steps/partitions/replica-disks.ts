@@ -34,6 +34,7 @@ import {
   getReplicaCopy,
   type ReplicaComparison,
   type ReplicaFacts,
+  type UnrepairedReplicas,
 } from '../../judgement/loss/compare-replicas.ts'
 import { findDiskLoss } from '../../judgement/loss/disk-loss.ts'
 import { listContestedCopies } from '../../judgement/loss/folder-identity.ts'
@@ -76,6 +77,7 @@ import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { isCanaryTopic } from '../checks/canary.ts'
 import { getNodeState } from '../nodes.ts'
+import { createLeaderStarts, type LeaderStarts } from './log-starts.ts'
 import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** The timeout for listing one disk. It grows by `LISTING_MS_PER_PARTITION` for each partition of the cluster. */
@@ -133,6 +135,9 @@ export interface ReplicaDisks {
   readonly listUncopied: () => readonly string[]
   /** Notes that the operator has accepted these losses, so that this process does not ask again. */
   readonly acceptLoss: (missing: readonly RecordsOnNoDisk[]) => void
+  /** Notes the replicas of a broker that lack old records and cannot be repaired, or with null that it has none. */
+  readonly noteUnrepaired: (broker: number, replicas: UnrepairedReplicas | null) => void
+  readonly leaderStarts: LeaderStarts
 }
 
 /** Returns the baselines that earlier runs of the same incident have journalled. */
@@ -305,6 +310,9 @@ const summarizeComparison = (
   const missing = compared.flatMap(({ name, missing: records }) =>
     records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : [],
   )
+  const removed = compared.flatMap(({ name, lostOldest }) =>
+    lostOldest === null ? [] : [`${name}: no replica has both the oldest and the newest records`],
+  )
   const unread = describeUnreadDisks(now, disks)
   const { length: readCount } = listKnownValues([...disks.values()])
   const complete = compared.filter((one) => one.unread.length === 0).length
@@ -312,7 +320,7 @@ const summarizeComparison = (
     readCount === 0
       ? 'read no disk, so kdr cannot tell which records the brokers have'
       : `read ${plural(readCount, 'disk')}, and compared the replicas of ${plural(complete, 'partition')}`,
-    ...[...behind, ...missing].slice(0, MAX_DETAILS),
+    ...[...behind, ...missing, ...removed].slice(0, MAX_DETAILS),
     unread.length > 0 && `NOT READ: ${joinTruncated(unread, 3)}`,
   ])
   return { summary: parts.join('; '), hasFindings: parts.length > 1 }
@@ -352,11 +360,13 @@ export const createReplicaDisks = (
   let projectedCopies: Survey['projectedCopies']
   /** In a dry run: the losses that the operator would have accepted at earlier starts. */
   let projectedLosses: NonNullable<Survey['projectedLosses']> = []
-  // The next four values are explained at the fields of the same name in `ReplicaFacts`.
+  // The next five values are explained at the fields of the same name in `ReplicaFacts`.
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
   const olderDisks: number[] = []
+  const unrepaired = new Map<number, UnrepairedReplicas>()
+  const leaderStarts = createLeaderStarts()
   const decisions: Decision<RecordedBaseline>[] = []
 
   /** The baselines from later listings, such as of a broker that died again, or in a resumed run. */
@@ -370,6 +380,8 @@ export const createReplicaDisks = (
     starting: failed().map(({ broker }) => broker),
     olderDisks,
     copyFailures,
+    unrepaired,
+    trimmedLeaders: leaderStarts.trimmed,
     accepted: new Map([...accepted, ...projectedLosses.map(({ name, records }) => [name, records] as const)]),
     uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
   })
@@ -474,6 +486,7 @@ export const createReplicaDisks = (
     id: keyof typeof STEP_TITLES,
   ): Promise<RecordedBaseline> => {
     const restarting = failed().map(({ broker }) => broker)
+    await leaderStarts.refresh(world, now)
 
     // Find the failed brokers that have already restarted. Such a broker may have led and made others delete records,
     // so its disk no longer shows the state at the failure.
@@ -534,10 +547,13 @@ export const createReplicaDisks = (
     // If some partition had no replica in sync, its new leader may lack records that a broker which starts later has.
     // So list the disks of the starting brokers too.
     const hasCompared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
+    // The same holds if a leader lacks its oldest segments.
+    await leaderStarts.refresh(world, now)
+    const mayHaveLastCopy = hasCompared || leaderStarts.trimmed.size > 0
     const listedCount = await listDisks(
       world,
       now,
-      unique([...selectDisksToList(now, brokers), ...(hasCompared ? brokers : []), ...unread]),
+      unique([...selectDisksToList(now, brokers), ...(mayHaveLastCopy ? brokers : []), ...unread]),
       [...brokers, ...unread],
     )
     const needsComparison = now.partitions.known && (listedCount > 0 || (hasCompared && brokers.length > 0))
@@ -586,7 +602,11 @@ export const createReplicaDisks = (
     listUncopied: () => [...copyFailures.keys()],
     acceptLoss: (missing) => {
       for (const { name, records } of missing) accepted.set(name, records)
+      for (const loss of missing) if ('oldest' in loss) leaderStarts.noteOldest(loss.name, loss.oldest.from)
     },
+    noteUnrepaired: (broker, replicas) =>
+      replicas === null ? unrepaired.delete(broker) : unrepaired.set(broker, replicas),
+    leaderStarts,
     refresh,
     record: (id) => {
       const decision = decide<RecordedBaseline>({

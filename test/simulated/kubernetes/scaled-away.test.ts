@@ -52,10 +52,11 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(done(simulation)).toEqual([])
     })
 
-    it('is started without an inspection if other brokers have every partition', async () => {
+    it('is started even if the inspection fails, if other brokers have every partition', async () => {
       const simulation = await scaledAway(mode, [ORDERS])
-      expect(await executeRun(composeRun(simulation).deps)).toMatchObject({ outcome: 'recovered' })
-      expect(done(simulation).filter((effect) => effect.startsWith('look'))).toEqual([])
+      const inspect = () => Promise.reject(new KdrError('kdr may not create pods', { code: 'forbidden' }))
+      const write = { ...simulation.write, platform: { ...simulation.write.platform, inspect } }
+      expect(await executeRun(composeRun(simulation, { write }).deps)).toMatchObject({ outcome: 'recovered' })
     })
 
     it('is not started if the inspection of its disk fails, and kdr says why', async () => {

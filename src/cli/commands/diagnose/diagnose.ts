@@ -16,9 +16,10 @@ import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../../model/gr
 import { addSelection } from '../../../model/kdr-command.ts'
 import { valueForDisplay } from '../../../model/known.ts'
 import { formatLeftChange } from '../../../model/left-changes.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, isKafkaFailing, type Survey } from '../../../model/survey.ts'
 import type { World } from '../../../operations/world.ts'
 import { raceAbort } from '../../../ports/async.ts'
+import { reportTrimmedReplicas } from '../../../steps/checks/old-records.ts'
 import { readClientView } from '../../../survey/client-view.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
 import { CLUSTER_FLAGS, DEPLOYMENT_FLAG, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
@@ -253,7 +254,7 @@ export const diagnoseOnce = async (
 
   const run = findOpenRun(history.store, lock, survey, clock.now(), diagnosis.unfinishedRestore !== undefined)
   const naming = { cluster: world.name, hasPlatform, selection: invocation.terminal.selection }
-  const [mirror = null, left] = await Promise.all([
+  const [mirror = null, left, trimmed] = await Promise.all([
     judgeMirror?.(survey, diagnosis),
     findLeftChanges(invocation, world, {
       store: history.store,
@@ -263,8 +264,12 @@ export const diagnoseOnce = async (
       signal,
       workingRun: run?.state === 'running' ? run.id : undefined,
     }),
+    isKafkaFailing(diagnosis)
+      ? []
+      : reportTrimmedReplicas({ ...world.ports, readTimeout: world.surveyTimeout }, survey),
   ])
-  const clients = judgeClients(survey, diagnosis, clientView, { commands: world.ports.platform.commands, hasPlatform })
+  const report = judgeClients(survey, diagnosis, clientView, { commands: world.ports.platform.commands, hasPlatform })
+  const clients = { ...report, findings: [...trimmed, ...report.findings] }
   const runAdvice = run && adviseWithRun(diagnosis, run, clock.now())
   const view = buildDiagnosisView(naming, survey, diagnosis, runAdvice, mirror, clients)
   return { ...view, left: spellCommands(left, naming.selection), clientView, runs: history.store, unreadRuns }

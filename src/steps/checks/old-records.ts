@@ -1,0 +1,137 @@
+// The check that follows the last change of a recovery, which is the election of the preferred leaders. It counts the old records that any election has
+// taken, be it kdr's or Kafka's own. It also names the running replicas whose election would do that later.
+import { groupBy } from '../../collections.ts'
+import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
+import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import type { ClientFinding } from '../../judgement/diagnosis/client-findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
+import { listAllBaselines } from '../../judgement/loss/measure.ts'
+import { describeTrimmedReplica, type TrimmedReplica } from '../../judgement/loss/removed-segments.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { valueForDisplay } from '../../model/known.ts'
+import { buildLossFinding, type LostRecords } from '../../model/loss.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { type BrokerReplica, createLeaderStarts, type LogStartReader } from '../partitions/log-starts.ts'
+import { listEarlierBaselines, type ReplicaDisks } from '../partitions/replica-disks.ts'
+import { formatReassignCommand } from '../partitions/tool-commands.ts'
+
+interface OldRecordsCheck {
+  readonly lost: LostRecords
+  readonly trimmed: readonly TrimmedReplica[]
+  readonly followUps: readonly FollowUp<Message>[]
+}
+
+/** Lists the followers on these brokers, and the preferred replicas that Kafka's own balancing will elect. */
+const listFollowers = (now: SurveyWith<'partitions'>, brokers: readonly number[]): readonly BrokerReplica[] =>
+  listAllPartitions(now).flatMap(({ topic, partition, replicas, isr, leader }) =>
+    isr
+      .filter((id) => id !== leader && (brokers.includes(id) || id === replicas[0]) && isBrokerUp(now, id))
+      .map((broker) => ({ topic, partition, broker })),
+  )
+
+/**
+ * Says how to repair the replicas of one broker. A recovery moves them aside while the broker is stopped. Where the
+ * platform starts it again at once, or kdr has no platform, only a reassignment makes it fetch them again.
+ */
+const adviseRepair = (
+  now: SurveyWith<'partitions'>,
+  commands: PlatformCommands,
+  broker: number,
+  trimmed: readonly TrimmedReplica[],
+): FollowUp<Message> => {
+  const text =
+    `Repair ${joinTruncatedBy(trimmed, formatPartition, 3)} on broker ${broker} now. If Kafka elects that broker, ` +
+    'as its leader balancing does within minutes, every replica deletes the old records that it lacks'
+  const restartPolicy = findBrokerNode(now, broker)?.restartPolicy ?? 'always'
+  if (restartPolicy !== 'always') return { text, command: kdr('recover', 'single-broker', '--broker', broker) }
+
+  const rows = trimmed.flatMap((at) => now.partitions.value.find(at) ?? [])
+  const assign = (isKept: (id: number) => boolean) =>
+    formatReassignCommand(
+      commands,
+      rows.map(({ topic, partition, replicas }) => ({ topic, partition, replicas: replicas.filter(isKept) })),
+    )
+  // Without the pause, the broker could learn of both changes at once, and keep its folders.
+  const command = [assign((id) => id !== broker), 'sleep 30', assign(() => true)].join(' && ')
+  return { text: `${text}. Remove these replicas, and assign them again`, command }
+}
+
+/**
+ * For a diagnosis: reports the preferred replicas that lack old records and do not lead yet. It makes no request while
+ * every preferred replica leads. A failed read gives no finding, because kdr checks again before an election of its own.
+ */
+export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey): Promise<readonly ClientFinding[]> => {
+  if (!hasFacts(now, 'partitions', 'brokers')) return []
+  const found = await createLeaderStarts().findRunning(reader, now, listFollowers(now, []))
+  return Array.from(
+    groupBy(valueForDisplay(found, []), ({ broker }) => broker),
+    ([broker, trimmed]) => {
+      const { text, command } = adviseRepair(now, reader.platform.commands, broker, trimmed)
+      const lacking = joinTruncatedBy(trimmed, describeTrimmedReplica, 3)
+      return {
+        kind: 'trimmed-replica',
+        names: trimmed.map(formatPartition),
+        text: lacking,
+        advice: `${text}:`,
+        command,
+      }
+    },
+  )
+}
+
+const summarize = ({ lost, trimmed }: OldRecordsCheck): string =>
+  joinTruncated(
+    [
+      ...Object.entries(lost).map(([name, records]) => `${name} has lost its oldest ${plural(records, 'record')}`),
+      ...trimmed.map(describeTrimmedReplica),
+    ],
+    3,
+  ) || 'no leader and no recovered replica lacks old records'
+
+const hasFindings = ({ lost, trimmed }: OldRecordsCheck): boolean => Object.keys(lost).length + trimmed.length > 0
+
+/** `through` returns the brokers that the run has recovered. */
+export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly number[]): Step =>
+  inspect<OldRecordsCheck>({
+    id: 'check-old-records',
+    title: 'Check that no replica lacks old records',
+    brief: true,
+    why: 'A replica without its oldest segments joins the ISR. When it leads, the others delete those records too.',
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    resolve: async (world) => {
+      const now = await world.survey(['members', 'brokers', 'partitions'])
+      if (isProjected(now)) return { target: { lost: {}, trimmed: [], followUps: [] } }
+      if (!hasFacts(now, 'brokers', 'partitions')) return nothingUnless(explainUnread(now, 'brokers', 'partitions'), '')
+
+      const unread = await disks.leaderStarts.refresh(world, now)
+      const baselines = listAllBaselines({ earlier: listEarlierBaselines(world), baselines: disks.baselines() })
+      const lost = disks.leaderStarts.countLost(baselines)
+      const followers = await disks.leaderStarts.findRunning(world, now, listFollowers(now, through()))
+      const trimmed = followers.known ? followers.value : []
+      const followUps = [...groupBy(trimmed, ({ broker }) => broker)].map(([broker, onBroker]) =>
+        adviseRepair(now, world.platform.commands, broker, onBroker),
+      )
+
+      // Bad news is not held back for the sake of a partition that kdr could not read.
+      const target = { lost, trimmed, followUps }
+      const gap =
+        unread.length > 0
+          ? { unknown: `kdr could not read the log start of ${joinTruncated(unread, 3)}` }
+          : findUnread('the log starts', [followers])
+      return gap === null || hasFindings(target) ? { target } : { ...gap, mayContinue: true }
+    },
+    preview: () => 'compare where the logs of leaders and followers begin',
+    loss: (_, { lost }) =>
+      Object.keys(lost).length === 0 ? undefined : buildLossFinding('leaders', 'the log starts', { partitions: lost }),
+    followUps: ({ followUps }) => followUps,
+    isRoutine: (target) => !hasFindings(target),
+    isWarning: hasFindings,
+    summary: summarize,
+  })

@@ -134,9 +134,14 @@ export const startClients = async (
     },
     readAll: async (): Promise<ReadonlySet<string>> => {
       const ids = new Set<string>()
+      // Like a new consumer, begin at the log start.
+      const fetch: typeof ports.kafka.fetch = async (at, offset, ...rest) => {
+        const [start] = offset > 0n ? [] : await ports.kafka.offsets({ kind: 'log-start' }, [at], deadline())
+        return ports.kafka.fetch(at, start?.offset.known ? start.offset.value : offset, ...rest)
+      }
       for (const { name, assignments } of topics)
         await readTopicRecords(
-          ports,
+          { clock, kafka: { ...ports.kafka, fetch } },
           name,
           assignments.length,
           (record) => ids.add(toRecordId(record) ?? ''),

@@ -69,6 +69,8 @@ export interface ChaosCluster {
   readonly emptyDisk: NodeAction
   /** Returns a function that puts today's disk back. */
   copyDisk(node: string): Promise<() => void>
+  /** Removes the older segments of the partitions with these names. */
+  removeOldSegments(node: string, isChosen: (partition: string) => boolean): void
   cutLogs(node: string, drawFlushTime: () => Instant, reboots: boolean): void
   setWritable(node: string, isWritable: boolean): void
   /** Runs the command in this advice that formats the node's disk. False: there is none. */

@@ -64,14 +64,20 @@ const waitForHealth = (cluster: ChaosCluster, clients: ChaosClients, timeout: Mi
   return waitForEmpty(cluster.ports.clock, timeout, () => listBroken(cluster, clients, since))
 }
 
-/** Leaves out deleted values, because each broker compacts its log at another time. */
-const formatLog = ({ records }: StoredReplica): string =>
-  records.filter((id) => !records.includes(toTombstoneId(id))).join()
+/** Leaves out deleted values, because each broker compacts its log at another time, and records before the log start. */
+const formatLog = ({ records }: StoredReplica, ledger: IncidentLedger): string =>
+  records.filter((id) => !records.includes(toTombstoneId(id)) && !ledger.isGivenUp(id)).join()
 
 /** A replica in the ISR can still have other records than its leader. */
-const listDiverged = async ({ ports, readDisks }: ChaosCluster, prefix: string): Promise<readonly string[]> => {
+const listDiverged = async (
+  { ports, readDisks }: ChaosCluster,
+  ledger: IncidentLedger,
+  prefix: string,
+): Promise<readonly string[]> => {
   const { partitions } = await ports.kafka.metadata(ports.clock.deadline(seconds(30)))
-  const logs = new Map(readDisks().map((replica) => [`${replica.broker} ${replica.partition}`, formatLog(replica)]))
+  const logs = new Map(
+    readDisks().map((replica) => [`${replica.broker} ${replica.partition}`, formatLog(replica, ledger)]),
+  )
   return [...partitions.rows()]
     .filter(({ topic }) => topic.startsWith(prefix))
     .filter((row) => unique(row.replicas.map((broker) => logs.get(`${broker} ${formatPartition(row)}`))).length > 1)
@@ -220,7 +226,7 @@ export const playEpisode = async (
     const readable = broken.length === 0 ? await clients.readAll() : undefined
     const balance = ledger.balance(readable)
     if (broken.length === 0)
-      broken.push(...(await waitForEmpty(clock, seconds(10), () => listDiverged(cluster, `${prefix}.`))))
+      broken.push(...(await waitForEmpty(clock, seconds(10), () => listDiverged(cluster, ledger, `${prefix}.`))))
 
     const facts = { events: result.events, balance, broken }
     const problems = [

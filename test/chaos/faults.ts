@@ -101,6 +101,14 @@ export const prepareFaults = async (
     hang: onEach(cluster.hang),
     wipe: replaceDisks(true),
     rollback: replaceDisks(false),
+    trim: async (nodes) => {
+      await prepareDamage(nodes, false)
+      // The judge cannot tell a removed record of the other topics from one that is compacted or aborted.
+      const isChosen = (partition: string) => /\.(?:rolls-0|orders-1|pairs-2)$/.test(partition)
+      ledger.recordRemoval(() => {
+        for (const node of nodes) cluster.removeOldSegments(node, isChosen)
+      })
+    },
     powercut: cutPower(false),
     blackout: cutPower(true),
     readonly: onEach(async (node) => {

@@ -54,6 +54,8 @@ export class IncidentLedger {
   readonly #destroyed = new Map<string, boolean>()
   /** The acknowledged records of each replica on an undamaged disk, when kdr was called. */
   readonly #intactReplicas = new Map<string, readonly string[]>()
+  /** Records whose segment a fault has removed from some disk. */
+  readonly #removed = new Set<string>()
   readonly #deletedReplicas = new Set<string>()
   readonly #readDisks: () => readonly StoredReplica[]
 
@@ -71,6 +73,30 @@ export class IncidentLedger {
     return replicas
   }
 
+  /** Notes the records that `remove` takes from the beginning of a log. */
+  recordRemoval(remove: () => void): void {
+    const before = this.#readDisks()
+    remove()
+    const after = new Map(this.#readDisks().map((replica) => [nameReplica(replica), replica.records]))
+    for (const replica of before)
+      for (const id of replica.records) if (!after.get(nameReplica(replica))?.includes(id)) this.#removed.add(id)
+  }
+
+  /** Whether the record was removed from every replica that has the newest records. Others may still have its bytes. */
+  isGivenUp(id: string): boolean {
+    return this.#removed.has(id) && this.#destroyed.has(id)
+  }
+
+  /** Lists the removed records that no replica has together with the newest ones, so that an election loses either. */
+  #listStranded(copies: readonly StoredReplica[]): readonly string[] {
+    const ids = copies.flatMap(({ records }) => records)
+    const removed = ids.filter((id) => this.#removed.has(id))
+    if (removed.length === 0) return []
+    const newest = ids.filter((id) => !this.#removed.has(id))
+    const longest = copies.filter(({ records }) => newest.every((id) => records.includes(id)))
+    return removed.filter((id) => !longest.some(({ records }) => records.includes(id)))
+  }
+
   /**
    * Call it after the faults: from now on, kdr answers for every record that a disk has. A loss has a trace if every
    * broker that had the record is visibly damaged, or has a log that ends before a checkpoint of the partition.
@@ -83,6 +109,7 @@ export class IncidentLedger {
     const stored = new Set(replicas.flatMap(({ records }) => records))
     const safe = this.damaged.size > 0 ? new Set(listDecided(replicas)) : stored
     const byPartition = groupBy(replicas, ({ partition }) => partition)
+    for (const copies of byPartition.values()) for (const id of this.#listStranded(copies)) safe.delete(id)
 
     // A commit may still be acknowledged for a record that is already destroyed.
     const seen = Array.from(this.#holders, ([id, { partition }]) => [id, partition] as const)
@@ -93,7 +120,9 @@ export class IncidentLedger {
       const showsDamage = (broker: number) =>
         this.visiblyDamaged.has(broker) || (copies.find((copy) => copy.broker === broker)?.end ?? 0) < committed
       const hasLostBytes = !stored.has(id) || this.#onceDecided.has(id)
-      this.#destroyed.set(id, hasLostBytes && [...(this.#holders.get(id)?.brokers ?? [])].every(showsDamage))
+      const hasTrace = hasLostBytes && [...(this.#holders.get(id)?.brokers ?? [])].every(showsDamage)
+      // The leader epochs of a log show that its first segments were removed.
+      this.#destroyed.set(id, hasTrace || this.#removed.has(id))
     }
 
     for (const replica of replicas) {
@@ -122,7 +151,7 @@ export class IncidentLedger {
           hasTrace: this.#destroyed.get(id) ?? true,
         })),
       uncertain: [...this.#holders].flatMap(([id, { partition }]) =>
-        stored.has(id) || this.acknowledged.has(id) ? [] : { partition },
+        (stored.has(id) && !this.isGivenUp(id)) || this.acknowledged.has(id) ? [] : { partition },
       ),
     }
   }

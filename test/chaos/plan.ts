@@ -9,7 +9,7 @@ const QUORUM_NODES = ['q1', 'q2', 'q3']
 export const ALL_NODES = [...BROKER_NODES, ...QUORUM_NODES]
 
 /**
- * - `rollback` puts an older disk back.
+ * - `rollback` puts an older disk back, and `trim` removes the oldest segments from the disk of a killed broker.
  * - `powercut` and `blackout` take the last seconds of each log. Only after a `blackout` does the machine show a reboot.
  * - `readonly` breaks a log directory, and `isolate` separates a broker from the others, until an operator repairs it.
  * - `restart` is a supervisor that starts a killed node. `start` is a colleague who starts a broker by hand.
@@ -21,6 +21,7 @@ const PLAN_ACTIONS = [
   'hang',
   'wipe',
   'rollback',
+  'trim',
   'powercut',
   'blackout',
   'readonly',
@@ -109,6 +110,22 @@ const drawKinds = (random: SeededRandom, count: number): readonly FaultKind[] =>
   return needsBackup(kinds) ? drawKinds(random, count) : kinds
 }
 
+const TRIM_CHANCE = 0.15
+
+/**
+ * May add the removal of old segments as the last fault before kdr is called, preferably on a broker that is `hit`
+ * already. Its own random numbers leave the other faults of each seed as they are.
+ */
+const addTrim = (seed: number, steps: string[], hit: string[]): void => {
+  const random = createSeededRandom(seed, 'trim')
+  if (random.next() >= TRIM_CHANCE) return
+  const node = pickRandom(random, [...BROKER_NODES, ...hit.filter((each) => BROKER_NODES.includes(each))])
+  hit.push(node)
+  // A real broker needs this time to close its first segment.
+  steps.unshift('wait:6')
+  steps.push(`trim:${node}`, `wait:${pickRandom(random, PAUSES_SECONDS)}`)
+}
+
 const drawFaultDuringRun = (random: SeededRandom): string => {
   const usual = ['killkdr', 'start', `kill:${pickRandom(random, ALL_NODES)}`]
   return `@${random.between(0, 8)}:${pickRandom(random, [...usual, ...usual, `hang:${pickRandom(random, BROKER_NODES)}`])}`
@@ -136,6 +153,7 @@ export const drawPlan = (seed: number): string => {
     if (action === 'restart' && random.next() < 0.6) during.push(`@diagnosed:${fault}`)
     else steps.push(fault, drawPause())
   }
+  addTrim(seed, steps, hit)
   return [...steps, ...during].join(' ')
 }
 

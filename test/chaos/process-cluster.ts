@@ -35,7 +35,7 @@ import { type ChaosCluster, type ChaosTopic, type ExtraFlags, type RecoverResult
 import { giveOwnGroup, hasOwnGroup, openFirewall } from './firewall.ts'
 import { BROKER_NODES } from './plan.ts'
 import { openRealTransactions } from './real-transactions.ts'
-import { cutOpenSegments, readLogDir } from './segments.ts'
+import { cutOpenSegments, readLogDir, removeClosedSegments } from './segments.ts'
 
 const CLUSTER = 'prod'
 /** kdr is ended when no step has begun or ended for this long. */
@@ -184,6 +184,7 @@ export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluste
       await sendSignal(find(node), 'SIGCONT')
       return () => copyFolder(copy, getDisk(node))
     },
+    removeOldSegments: (node, isChosen) => removeClosedSegments(getDisk(node), isChosen),
     cutLogs: (node, drawFlushTime, reboots) => {
       cutOpenSegments(getDisk(node), drawFlushTime, reboots)
       if (reboots) bootedAt = Date.now()

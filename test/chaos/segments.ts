@@ -1,5 +1,5 @@
 // Reads and cuts the segment files of a real broker, with a parser of its own: a fault in kdr's must not hide a loss.
-import { existsSync, readdirSync, readFileSync, truncateSync, utimesSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, truncateSync, utimesSync } from 'node:fs'
 import path from 'node:path'
 import { hasCode } from '../../src/errors.ts'
 import type { Instant } from '../../src/units.ts'
@@ -113,6 +113,16 @@ export const readLogDir = (broker: number, logDir: string): readonly StoredRepli
       highWatermark: highWatermarks.get(partition) ?? 0,
     }
   })
+}
+
+/** Removes all files of these partitions that belong to a segment before the last one. */
+export const removeClosedSegments = (logDir: string, isChosen: (partition: string) => boolean): void => {
+  for (const folder of listPartitionFolders(logDir)
+    .filter(isChosen)
+    .map((name) => path.join(logDir, name))) {
+    const last = Number.parseInt(path.basename(listSegments(folder).at(-1) ?? ''), 10)
+    for (const file of readdirSync(folder)) if (Number.parseInt(file, 10) < last) rmSync(path.join(folder, file))
+  }
 }
 
 /**

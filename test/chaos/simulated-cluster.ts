@@ -37,10 +37,10 @@ const getRecordId = (record: SimRecord): string => {
 
 const readSimDisks = ({ state }: Simulation): readonly StoredReplica[] =>
   [...state.disks].flatMap(([broker, disk]) =>
-    [...disk].map(([partition, { records, end }]) => ({
+    [...disk].map(([partition, { records, end, firstSegment }]) => ({
       broker,
       partition: `${partition.topic.name}-${partition.index}`,
-      records: records.map(getRecordId),
+      records: records.slice(firstSegment).map(getRecordId),
       open: classifyTransactions(records).open.map(getRecordId),
       // The simulation has no log cleaner.
       cleaned: [],
@@ -110,6 +110,10 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     start: (node) => disasters.revive(find(node).name),
     emptyDisk: (node) => emptySimDisk(state, find(node)),
     copyDisk: async (node) => disasters.copyDisk(find(node).name),
+    removeOldSegments: (node, isChosen) => {
+      for (const [{ topic, index }, log] of state.disks.get(find(node).id) ?? [])
+        if (isChosen(`${topic.name}-${index}`)) log.removed = { until: Math.floor(log.end / 2), hasRunSince: false }
+    },
     // The simulation has no times of files, so each power cut shows its reboot.
     cutLogs: (node, drawFlushTime) => disasters.dropUnflushed(find(node).name, drawFlushTime),
     setWritable: (node, isWritable) =>

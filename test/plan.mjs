@@ -57,7 +57,7 @@ const SLOW_FILES = take(
 
 // Hundreds of runs in virtual time, so a busy machine does not change their results.
 const SIMULATION_FILES = take(
-  'simulated/*/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals)',
+  'simulated/*/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals|dead-ends)',
   'simulated/*/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
   'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
   'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',

@@ -140,7 +140,10 @@ const surveyAfterFencing = (world: ReadWorld, disks: ReplicaDisks): Promise<Surv
   const isOver = (now: Survey) =>
     !usesKraft(now) || !hasDeadLeader(now) || world.clock.monotonic() - start >= computeSessionExpiryWait(now)
   const onWait = () => world.reportProgress({ detail: 'waiting for the sessions of the dead brokers to end' })
-  return surveyUntil(world, isOver, { onWait })
+  // One missed answer of the quorum must not look as if no broker could start.
+  const survey = () =>
+    world.survey(undefined, ({ coordination }) => [coordination.known ? coordination.value.quorum : coordination])
+  return surveyUntil(world, isOver, { survey, onWait })
 }
 
 /**

@@ -21,6 +21,7 @@ import {
   waitFor,
 } from '../../engine/step.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
@@ -193,12 +194,14 @@ export const electPreferredIfAnyLost = (
     },
   })
 
-/** Returns the advice for the first of these brokers that exits at every start. */
-const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): string | undefined =>
+/** Returns the advice for the first of these brokers that needs a repair before it can start. */
+const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): Message | undefined =>
   brokers.flatMap((broker) => {
-    const { kind, restart, because } = classifyFailure(now, broker)
-    const exits = restart === 'yes' && (kind === 'volume' || kind === 'fatal-start-up')
-    return exits ? `repair what ends broker ${broker}, then resume: ${because}` : []
+    const failure = classifyFailure(now, broker)
+    const cure = getCure(failure)
+    return cure === null
+      ? []
+      : [advise`broker ${broker} is down: ${failure.because}. To repair it: ${cure}. Then resume`]
   })[0]
 
 /**

@@ -1,7 +1,9 @@
 // Outages that no start and no wait ends. kdr stops soon, names what to change, and recovers once that is done.
+
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { formatNoZooKeeperLog } from '../../../src/adapters/simulated/log-lines.ts'
+import type { RunEvent } from '../../../src/engine/events.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { minutes, seconds } from '../../../src/units.ts'
@@ -137,6 +139,7 @@ it('starts an empty ZooKeeper server once if only its log shows the missing myid
 it.each([
   [['kafka2'], singleBrokerRunbook],
   [['kafka2', 'kafka3'], multiBrokerRunbook],
+  [BROKERS, multiBrokerRunbook],
 ])('starts %s once if they do not reach ZooKeeper, and then names their setting', async (names, scenario) => {
   const simulation = openSimulation()
   const nodes = names.map((name) => getSimNode(simulation.state, name))
@@ -161,4 +164,22 @@ it('stops at once if no broker runs and none may start, also if the logs of the 
   expect(result.why).toMatch(/none may start: broker 1: .*unable to register/)
   expect(result.hint).toContain('read the logs of its nodes')
   expect(result.took).toBeLessThan(seconds(20))
+})
+
+it('starts the brokers that died without a quorum, although the new quorum misses an answer', async () => {
+  const simulation = openSimulation({ mode: 'kraft' })
+  getDisasters(simulation).cutPower(VOTERS.kraft)
+  restart(simulation, BROKERS)
+  await simulation.clock.sleep(minutes(2))
+  restart(simulation, VOTERS.kraft)
+  await simulation.clock.sleep(minutes(1))
+
+  let silentUntil = 0
+  simulation.state.hooks.hangs = (call) => call === 'kafka.quorum' && simulation.clock.now() < silentUntil && 100
+  const events = (event: RunEvent) => {
+    if (event.type === 'step.started' && event.step === 'plan-starts') silentUntil = simulation.clock.now() + seconds(2)
+  }
+  const deps = composeRealRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, events })
+  expect(await executeRun(deps)).toMatchObject({ outcome: 'recovered' })
+  expect(silentUntil).toBeGreaterThan(0)
 })

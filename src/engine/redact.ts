@@ -115,6 +115,14 @@ const isAddress = (text: string, from: number, to: number): boolean =>
   matchAt(PORT_OR_PARTITIONS_PATTERN, text, to) !== null &&
   !/(?:passw(?:or)?d|passphrase|secret)$/i.test(text.slice(Math.max(from, to - 12), to))
 
+/** Kafka calls the type of a request its API key, and logs it before the request's version or correlation id. */
+const REQUEST_TYPE_PATTERN =
+  /\\?"?[=:] ?\\?"?(?:[A-Z][A-Z_]{2,40}|\d{1,5})\\?"?, ?\\?"?(?:(?:requestA|a)piVersion|correlationId)\b/y
+
+/** Tells whether the name is that of a request's type, as in `RequestHeader(apiKey=FETCH, apiVersion=17`. */
+const isRequestType = (text: string, from: number, to: number): boolean =>
+  /^(?:requestA|a)piKey$/.test(text.slice(from, to)) && matchAt(REQUEST_TYPE_PATTERN, text, to) !== null
+
 /**
  * Returns the key followed by the redaction mark, with the value's quotes. A bare value after a quoted key is JSON, so
  * the mark gets the key's quotes and the text stays valid JSON.
@@ -142,10 +150,8 @@ const redactNamedValues = (text: string): string => {
     while (nameStart > position && NAME_CHAR_PATTERN.test(text[nameStart - 1] ?? ' ')) nameStart -= 1
     position = found.index + found[0].length
     while (position < text.length && NAME_CHAR_PATTERN.test(text[position] ?? ' ')) position += 1
-    const assignment =
-      isProse(text, nameStart, position) || isAddress(text, nameStart, position)
-        ? null
-        : matchAt(ASSIGNMENT_PATTERN, text, position)
+    const isHarmless = [isProse, isAddress, isRequestType].some((test) => test(text, nameStart, position))
+    const assignment = isHarmless ? null : matchAt(ASSIGNMENT_PATTERN, text, position)
     if (assignment === null) continue
     const [all, sign = '', value = ''] = assignment
     result += text.slice(copiedUpTo, position) + replaceValue(sign, value)

@@ -157,6 +157,21 @@ describe('the redaction of unknown secrets by pattern', () => {
     expect(() => JSON.parse(none(text)) as unknown).not.toThrow()
   })
 
+  it.each([
+    'RequestHeader(apiKey=ALTER_PARTITION, apiVersion=3, clientId=2, correlationId=7)',
+    'Error getting request for apiKey: METADATA, apiVersion: 13',
+    '{"requestHeader":{"requestApiKey":1,"requestApiVersion":17}}',
+  ])("leaves the type of Kafka's request alone: %s", (text) => {
+    expect(none(text)).toBe(text)
+  })
+
+  it.each(['apiKey=ABCDEFGHIJKLMNOP, region=eu', 'apiKey=k3yOfTheUser, apiVersion=2'])(
+    'hides the key in %s',
+    (text) => {
+      expect(none(text)).toContain(`apiKey=${REDACTED},`)
+    },
+  )
+
   it.each(['no backup store at /etc/passwd: it is not a folder', 'invalid credentials: the server refused them'])(
     'leaves prose alone: %s',
     (text) => {

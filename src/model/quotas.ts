@@ -1,5 +1,6 @@
 // Decides which quotas of a backup would slow down kdr's own load, so that a restore sets them afterwards. Kafka applies
 // quotas to super users too.
+import { sumBy } from '../collections.ts'
 import { type ClientQuota, toQuotaKeys } from './contents.ts'
 
 export const KDR_CLIENT_ID = 'kdr'
@@ -38,9 +39,9 @@ export const splitQuotas = (quotas: readonly ClientQuota[]): readonly ClientQuot
 export const isQuotaAmong = (quota: ClientQuota, keys: ReadonlySet<string>): boolean =>
   toQuotaKeys(quota).every((key) => keys.has(key))
 
-const parseQuotaKey = (text: string) => {
+const parseQuotaKey = (text: string): ClientQuota => {
   const [entity, limit, value] = JSON.parse(text) as [[string, string | null][], string, number]
-  return { entity: entity.map(([type, name]) => ({ type, name })), limit, value }
+  return { entity: entity.map(([type, name]) => ({ type, name })), values: { [limit]: value } }
 }
 
 /** kdr does not know from which address the brokers see it come, so every quota of an address may apply. */
@@ -51,10 +52,21 @@ const mayApplyToKdr = ({ entity }: Pick<ClientQuota, 'entity'>, principal: strin
     return type !== 'user' || principal === null || principal === `User:${name}`
   })
 
+/** Of all quotas that fit a client, Kafka applies the one with the highest rank: by its user first, then by the rest. */
+const rankEntity = ({ entity }: Pick<ClientQuota, 'entity'>): number =>
+  sumBy(entity, ({ type, name }) => (type === 'user' ? 3 : 1) * (name === null ? 1 : 2))
+
+/** Returns the value of a limit that applies under these quotas, or infinity. Among equal ranks, the lowest counts. */
+const findLimitInForce = (quotas: readonly ClientQuota[], limit: string): number => {
+  const setting = quotas.filter(({ values }) => limit in values)
+  const highestRank = Math.max(...setting.map(rankEntity))
+  return Math.min(...setting.flatMap((each) => (rankEntity(each) === highestRank ? (each.values[limit] ?? []) : [])))
+}
+
 /**
  * Selects the limits to set after the load. `principal` is null if kdr does not know its name. `existing` has the keys of
- * the quotas that the cluster had before the restore. A limit that is higher than one of those is not postponed, because
- * it may be kdr's exemption from it.
+ * the quotas that the cluster had before the restore. A limit that is higher than the one in force for kdr is not
+ * postponed, because it may be kdr's exemption from it.
  */
 export const selectPostponedQuotas = (
   quotas: readonly ClientQuota[],
@@ -63,7 +75,8 @@ export const selectPostponedQuotas = (
 ): readonly ClientQuota[] => {
   // With an unknown name, only a quota for every user is sure to limit kdr already.
   const inForce = [...existing].map(parseQuotaKey).filter((each) => mayApplyToKdr(each, principal ?? ''))
-  const raisesLimit = ({ values }: ClientQuota) => inForce.some(({ limit, value }) => (values[limit] ?? 0) > value)
+  const raisesLimit = ({ values }: ClientQuota) =>
+    Object.entries(values).some(([limit, value]) => value > findLimitInForce(inForce, limit))
   return splitQuotas(quotas).filter(
     (quota) => mayApplyToKdr(quota, principal) && !isQuotaAmong(quota, existing) && !raisesLimit(quota),
   )

@@ -28,3 +28,12 @@ it("postpones neither a quota that the cluster already has, nor kdr's exemption 
   const [existing, exemption] = [makeQuota({ user: null }), makeQuota({ user: 'ops' }, 1e9)]
   expect(selectPostponedQuotas([existing, exemption], 'User:ops', new Set(toQuotaKeys(existing)))).toEqual([])
 })
+
+it.each([
+  [500, true],
+  [2e9, false],
+])("a quota of %i that replaces kdr's own of 1e9, beside a default of 100, is postponed: %s", (rate, isPostponed) => {
+  const existing = new Set([makeQuota({ user: null }), makeQuota({ user: 'ops' }, 1e9)].flatMap(toQuotaKeys))
+  const quota = makeQuota({ user: 'ops', 'client-id': 'kdr' }, rate)
+  expect(selectPostponedQuotas([quota], 'User:ops', existing)).toHaveLength(Number(isPostponed))
+})

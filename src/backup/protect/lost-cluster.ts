@@ -47,6 +47,9 @@ export const measureCluster = (
   return { clusterId, topics }
 }
 
+/** An upgrade gives old topics their first ids, so a topic that had none cannot have got another. */
+const hasOtherId = (before: string | null, now: string | null): boolean => before !== null && now !== before
+
 /**
  * Returns whether the cluster has not been rebuilt between `before` and `current`, that is, whether it still has every
  * topic that had records. A rebuild may keep the cluster id, but gives the topics new ids. On a Kafka without topic
@@ -57,7 +60,7 @@ export const isSameRebuild = (before: ClusterExtent, current: ClusterExtent): bo
   [...before.topics].every(([name, { id, end }]) => {
     if (end === 0) return true
     const topic = current.topics.get(name)
-    if (topic === undefined || topic.id !== id) return false
+    if (topic === undefined || hasOtherId(id, topic.id)) return false
     return id !== null || topic.end === null || topic.end >= (end ?? 0)
   })
 
@@ -74,7 +77,7 @@ export const describeClusterLoss = (before: ClusterExtent, now: ClusterExtent, w
   // A topic counts as lost if it is gone, has another id, or has shrunk to less than half.
   const lost = filled.filter(([name, { id, end }]) => {
     const topic = now.topics.get(name)
-    return topic === undefined || topic.id !== id || (topic.end !== null && topic.end < (end ?? 0) / 2)
+    return topic === undefined || hasOtherId(id, topic.id) || (topic.end !== null && topic.end < (end ?? 0) / 2)
   })
   if (lost.length <= filled.length / 2 || (lost.length === 1 && watched && now.topics.size > 0)) return null
 

@@ -108,6 +108,22 @@ const selectRecords = (
 }
 
 /**
+ * Confluent's registry ignores a record whose id has another text, even if only the order of its keys differs. So a
+ * saved record gets the text that its id has now.
+ */
+const withLiveTexts = (records: readonly SchemaRecord[], live: readonly SchemaVersion[]): readonly SchemaRecord[] => {
+  const liveById = new Map(live.map((each) => [toIdKey(each), each]))
+  return records.map((record) => {
+    const { type, subject, value } = parseSchemaRecord(record)
+    if (type !== 'SCHEMA' || value === null) return record
+    const [owner, schema] = [liveById.get(toIdKey({ subject, id: Number(value['id']) })), String(value['schema'])]
+    if (owner === undefined || owner.schema === schema || digestSchema(owner) !== digestSchema({ schema }))
+      return record
+    return { key: record.key, value: Buffer.from(JSON.stringify({ ...value, schema: owner.schema })) }
+  })
+}
+
+/**
  * Gives displaced versions the next free numbers of their subjects, and those in `newIds` another id. Each result has
  * the live version (`from`) and its replacement (`to`). A version that only repeats a `restored` one (its twin) is
  * removed, or soft-deleted while records may need its id.
@@ -217,11 +233,12 @@ export const planSchemaMerge = (
 
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.
   const rewritten = [...restored, ...moves.flatMap(({ twin }) => twin ?? [])]
+  const liveSubjects = new Set(live.map(({ subject }) => subject))
   const records = [
     ...placeholders.map(encodeSchemaRecord),
     ...[...obsolete, ...(mustKeepPlaceholder ? [] : placeholders)].map(encodeSchemaTombstone),
     ...encodeMoves(moves, byFate.get('stays') ?? []),
-    ...selectRecords(savedRecords, liveRecords, rewritten, new Set(live.map(({ subject }) => subject))),
+    ...withLiveTexts(selectRecords(savedRecords, liveRecords, rewritten, liveSubjects), live),
   ]
   return { records, restored, moves, clashes, withheld: [...withheld], nextId: reservesIds ? placeholderId + 1 : null }
 }

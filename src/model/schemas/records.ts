@@ -124,6 +124,16 @@ export const listManifestRecords = (manifest: SchemaManifest): readonly SchemaRe
   manifest.raw?.records.map(({ key, value }) => ({ key: fromBase64(key), value: fromBase64(value) })) ??
   encodeSchemaSet(manifest)
 
+/** The types of record that the REST API can restore, or that hold nothing to restore. */
+const IMPORTED_KEY_TYPES = ['SCHEMA', 'CONFIG', 'MODE', 'CONTEXT', 'DELETE_SUBJECT', 'CLEAR_SUBJECT', 'NOOP']
+
+/** Lists the other types that still have a value in these records, such as the associations of Confluent 8. */
+export const listUnimportableTypes = (records: readonly SchemaRecord[]): readonly string[] => {
+  const latest = new Map(records.map((record) => [record.key?.toString('latin1'), record]))
+  const types = [...latest.values()].map(parseSchemaRecord).flatMap(({ type, value }) => (value === null ? [] : [type]))
+  return unique(types.filter((type) => typeof type === 'string')).filter((type) => !IMPORTED_KEY_TYPES.includes(type))
+}
+
 export const toCompatibilityLevels = (configs: ReadonlyMap<string, SubjectConfig>): SettingsBySubject =>
   toSortedRecord(
     [...configs].flatMap(([subject, { compatibilityLevel: level }]) =>
@@ -162,7 +172,10 @@ export class SchemasTopicState {
     return findHighestId([...this.#history.values()].flat(), context)
   }
 
-  /** Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). */
+  /**
+   * Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). Another
+   * spelling of the same schema counts here, because Karapace accepts it, and a replay must not drop its version.
+   */
   #isIdTaken(next: SchemaVersion): boolean {
     const owner = this.#history
       .get(toIdKey(next))

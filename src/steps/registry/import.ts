@@ -25,7 +25,12 @@ import {
   type SettingsBySubject,
 } from '../../model/schema-registry.ts'
 import { buildIdPlaceholder, RESERVED_IDS } from '../../model/schemas/merge.ts'
-import { findHighestId, listManifestRecords, SchemasTopicState } from '../../model/schemas/records.ts'
+import {
+  findHighestId,
+  listManifestRecords,
+  listUnimportableTypes,
+  SchemasTopicState,
+} from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
@@ -239,8 +244,15 @@ interface ImportSchemasTarget {
   readonly modes: SettingsBySubject
 }
 
-const importSchemas = (incident: RegistryDecision): Step =>
-  act<ImportSchemasTarget>({
+const describeLeftOut = (leftOut: readonly string[]): readonly string[] =>
+  leftOut.length === 0
+    ? []
+    : [`NOT IMPORTED: the saved records of type ${leftOut.join(', ')}, such as associations. Create them again by hand`]
+
+const importSchemas = (incident: RegistryDecision): Step => {
+  /** The types of saved records that the import does not restore. */
+  let leftOut: readonly string[] = []
+  return act<ImportSchemasTarget>({
     id: 'import-schemas',
     title: 'Register every version with its old id',
     brief: true,
@@ -260,6 +272,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
       if ('blocked' in manifest) return manifest
       // The result is not needed. This throws for circular or missing references, before any schema is registered.
       sortSchemasForImport(manifest.versions, incident.manifest.path)
+      leftOut = listUnimportableTypes(listManifestRecords(manifest))
       return {
         target: {
           url,
@@ -273,7 +286,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
       sentence:
         `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), ` +
         'then set compatibility levels and modes',
-      changes: ['every subject, version and id matches the manifest'],
+      changes: ['every subject, version and id matches the manifest', ...describeLeftOut(leftOut)],
     }),
     act: async (world, { url }, signal) => {
       const file = incident.manifest
@@ -299,8 +312,12 @@ const importSchemas = (incident: RegistryDecision): Step =>
       if (missingCount + unsetCount === 0)
         return {
           state: 'done',
-          detail: `all ${safe.length} versions are registered, with the settings that the manifest has`,
+          detail: [
+            `all ${safe.length} versions are registered, with the settings that the manifest has`,
+            ...describeLeftOut(leftOut),
+          ].join('; '),
           measure,
+          ...(leftOut.length > 0 && { warning: true }),
         }
 
       return {
@@ -310,6 +327,7 @@ const importSchemas = (incident: RegistryDecision): Step =>
       }
     },
   })
+}
 
 export const importSchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [
   enterImportMode(incident),

@@ -7,6 +7,7 @@ import {
   encodeSchemaRecord,
   encodeSubjectRecord,
   findHighestId,
+  listUnimportableTypes,
   parseSchemaRecord,
   replaySchemaRecords,
   type SchemaRecord,
@@ -100,4 +101,26 @@ it('a schema merge never changes the schema of an existing id unless asked to, e
     expect(list(overwritten)).toEqual(expect.arrayContaining([...list(saved)]))
     expect(Object.values(toMeanings(overwritten))).toEqual(expect.arrayContaining(Object.values(toMeanings(live))))
   }
+})
+
+it('a schema merge writes a saved schema in the spelling that its id has now, as Confluent ignores any other', () => {
+  const spell = (subject: string, schema: string) => encodeSchemaRecord({ ...toVersion(subject, 1, 1, ''), schema })
+  const [now, then] = ['{"type":"fixed","size":1}', '{"size":1,"type":"fixed"}']
+  const saved = [spell('b', then)]
+  const merged = merge([spell('a', now)], saved)
+  expect(replaySchemaRecords(merged).versions.map(({ subject, schema }) => `${subject} ${schema}`)).toEqual([
+    `a ${now}`,
+    `b ${now}`,
+  ])
+  expect(planSchemaMerge(merged, saved).records).toEqual([])
+})
+
+it('names the types of saved records that an import by REST leaves out, unless they are deleted', () => {
+  const records = [
+    put('a', 1, 1, 'A'),
+    encodeSubjectRecord('CONFIG', null, { compatibilityLevel: 'FULL' }),
+    encodeSubjectRecord('ASSOC', 'a', { resourceName: 'orders' }),
+  ]
+  expect(listUnimportableTypes(records)).toEqual(['ASSOC'])
+  expect(listUnimportableTypes([...records, encodeSubjectRecord('ASSOC', 'a', null)])).toEqual([])
 })

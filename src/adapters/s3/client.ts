@@ -373,6 +373,16 @@ export class S3Connection {
     return clients
   }
 
+  /**
+   * Returns whether uploads carry a checksum. AWS_REQUEST_CHECKSUM_CALCULATION=when_required, or that setting in the
+   * profile, turns it off for servers that refuse it. Object Lock always needs one.
+   */
+  async sendsChecksums(): Promise<boolean> {
+    this.#clients ??= this.#open()
+    const { config } = (await this.#clients).normal
+    return this.options.objectLock !== undefined || (await config.requestChecksumCalculation()) !== 'WHEN_REQUIRED'
+  }
+
   /** Sends a command. Throws the SDK's errors unchanged, or the signal's reason. */
   async send<Input extends sdk.ServiceInputTypes, Output extends sdk.ServiceOutputTypes>(
     command: sdk.$Command<Input, Output, sdk.S3ClientResolvedConfig, sdk.ServiceInputTypes, sdk.ServiceOutputTypes>,

@@ -39,10 +39,9 @@ const beginMultipartUpload = async (
   mark: string,
   beginSignal: AbortSignal,
 ): Promise<PartUpload> => {
-  const begin = new sdk.CreateMultipartUploadCommand({
-    ...describeNewObject(s3, name, mark),
-    ChecksumAlgorithm: 'CRC32',
-  })
+  const sendsChecksums = await s3.sendsChecksums().catch(s3.onError(`write ${name}`, beginSignal))
+  const checksum = sendsChecksums ? { ChecksumAlgorithm: 'CRC32' as const } : {}
+  const begin = new sdk.CreateMultipartUploadCommand({ ...describeNewObject(s3, name, mark), ...checksum })
   const { UploadId } = await s3.send(begin, beginSignal).catch(s3.onError(`write ${name}`, beginSignal))
   if (UploadId === undefined)
     throw new KdrError(`${s3.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
@@ -50,9 +49,9 @@ const beginMultipartUpload = async (
   const Parts: sdk.CompletedPart[] = []
   return {
     sendPart: async (PartNumber, Body, signal) => {
-      const command = new sdk.UploadPartCommand({ ...upload, PartNumber, Body, ChecksumAlgorithm: 'CRC32' })
+      const command = new sdk.UploadPartCommand({ ...upload, PartNumber, Body, ...checksum })
       const { ETag, ChecksumCRC32 } = await s3.send(command, signal).catch(s3.onError(`write ${name}`, signal))
-      Parts[PartNumber - 1] = { PartNumber, ETag, ChecksumCRC32 }
+      Parts[PartNumber - 1] = { PartNumber, ETag, ...(sendsChecksums && { ChecksumCRC32 }) }
     },
     complete: async (bytes, signal) => {
       const input = { ...upload, IfNoneMatch: '*', MultipartUpload: { Parts }, MpuObjectSize: bytes }

@@ -1,7 +1,10 @@
 // S3 servers with incomplete answers: kdr treats missing fields as unknown, not as good news.
+
 import { createServer, type Server } from 'node:http'
-import { afterEach, beforeEach, expect, it } from 'vitest'
+import { Readable } from 'node:stream'
+import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { openS3Store } from '../../../../src/adapters/s3/open-s3.ts'
+import { UPLOAD_PART_BYTES } from '../../../../src/adapters/stores/upload.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { listenOnLoopback } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
@@ -109,4 +112,22 @@ it('refuses to write backups to an S3 server that ignores conditional requests',
     else response.writeHead(method === 'PUT' ? 200 : 404).end()
   })
   await expect(store.lock('backups', 'ann', NO_ABORT)).rejects.toMatchObject({ code: 'store-unfit' })
+})
+
+it.each([
+  ['when_supported', true],
+  ['when_required', false],
+])('with AWS_REQUEST_CHECKSUM_CALCULATION=%s, an upload in parts has checksums: %s', async (setting, hasChecksums) => {
+  vi.stubEnv('AWS_REQUEST_CHECKSUM_CALCULATION', setting)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  const checksums: boolean[] = []
+  server.removeAllListeners('request').on('request', (request, response) => {
+    const { method, url = '', headers } = request
+    if (/[?&](?:uploads|partNumber)\b/.test(url))
+      checksums.push(Object.keys(headers).some((name) => name.includes('checksum')))
+    const body = method === 'POST' ? '<Result><UploadId>1</UploadId></Result>' : ''
+    request.resume().on('end', () => response.writeHead(method === 'HEAD' ? 404 : 200, { etag: '"1"' }).end(body))
+  })
+  await store.put('a.tar.gz', Readable.from([Buffer.alloc(UPLOAD_PART_BYTES + 1)]), NO_ABORT)
+  expect(checksums).toEqual(Array(3).fill(hasChecksums))
 })

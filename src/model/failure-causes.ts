@@ -70,7 +70,9 @@ export const FAILURE_CAUSES = defineCauses([
   {
     signal: 'access-denied',
     // Log4j reports "Permission denied" for its own files and carries on, so only the files of segments count.
-    pattern: /AccessDeniedException|\d{20}\.[\w.]{1,30} \(Permission denied\)/,
+    // The SDK of AWS has an exception of the same name, whose message is no path.
+    pattern:
+      /nio\.file\.AccessDeniedException|AccessDeniedException: \.{0,2}\/|\d{20}\.[\w.]{1,30} \(Permission denied\)/,
     kind: 'volume',
     advice: 'give the user that runs Kafka access to that file and those beside it, or run Kafka as their owner',
   },

@@ -120,6 +120,11 @@ it.each([
     quote: 'AccessDeniedException',
     advice: /user that runs Kafka/,
   },
+  {
+    lines: [FATAL, 'software.amazon.awssdk.services.kms.model.AccessDeniedException: User is not authorized'],
+    quote: 'User is not authorized',
+    advice: /^repair the cause/,
+  },
   { lines: [FATAL, `${NO_LEVEL} 30`], quote: 'level 30', advice: /older than the cluster's metadata/ },
   { lines: [FATAL, `${NO_LEVEL} 1.`], quote: 'level 1.', advice: /^repair the cause/ },
   {

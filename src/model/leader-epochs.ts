@@ -16,7 +16,10 @@ export const pickEarlierEpochs = (entries: readonly string[]): Pick<ReplicaOnDis
           .join(),
       }
 
-/** Returns the offset at which the log began its first epoch after this one, or null if it knows no later epoch. */
+/**
+ * Returns the offset at which the log began its first epoch after this one, or null if it knows no later epoch. If that
+ * epoch is older than the entries that kdr keeps, the result is only an upper bound.
+ */
 export const findNextEpochStart = (
   { epoch, epochStart, earlierEpochs = '' }: ReplicaOnDisk,
   after: number,

@@ -250,7 +250,10 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
   const { phase, reason, message } = pod.status ?? {}
   const podFailure =
     phase === 'Failed' && reason !== undefined ? { reason: asWaitingCode(reason), message: message ?? reason } : null
-  return describeTermination(pod) ?? findStuckInitContainer(pod) ?? containerReason ?? podFailure
+  // A native sidecar is an init container that keeps running. Once the main container has run, it waits for none.
+  const initReason = findStuckInitContainer(pod)
+  const [first, second] = hasEverRun(status) ? [containerReason, initReason] : [initReason, containerReason]
+  return describeTermination(pod) ?? first ?? second ?? podFailure
 }
 
 // The code below reads a node's log. The kubelet keeps the log of the latest run, and of the run before. When a pod is

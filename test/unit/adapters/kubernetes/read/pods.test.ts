@@ -190,6 +190,21 @@ describe('explaining why a pod is waiting', () => {
     })
   })
 
+  it.each([
+    ['before its first run', waiting('PodInitializing'), 'init container proxy: no image'],
+    [
+      'after a run',
+      { ...waiting('CrashLoopBackOff', 'back-off'), lastState: { terminated: ended(1, 'Error') } },
+      'exit 1',
+    ],
+  ])('gives the reason of the main container %s, beside a native sidecar that cannot start', (_, status, reason) => {
+    const subject = makePod({ status })
+    const sidecar = { name: 'proxy', image: '', imageID: '', ready: false, restartCount: 2 }
+    const initContainerStatuses = [{ ...sidecar, ...waiting('ImagePullBackOff', 'no image') }]
+    const pod = { ...subject, status: { ...subject.status, initContainerStatuses } }
+    expect(getPodWaitReason(pod)?.message).toContain(reason)
+  })
+
   it('reports a pod that is being deleted as Terminating, with its deadline', () => {
     const subject = makePod()
     const leaving = {

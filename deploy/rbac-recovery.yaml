@@ -27,6 +27,8 @@ rules:
   # Optional: fit that pod to the namespace's limits, and check that no object selects the labels of diskPod.labels.
   - { apiGroups: [""], resources: [limitranges, services], verbs: [list] }
   - { apiGroups: [apps], resources: [daemonsets, replicasets], verbs: [list] }
+  # Optional: reach the ReadWriteOncePod claims of a crashing pod, which no second pod may mount.
+  - { apiGroups: [""], resources: [pods/ephemeralcontainers], verbs: [patch] }
   # Read disks in a pod, and run tools there.
   - { apiGroups: [""], resources: [pods/exec], verbs: [get, create] }
   # Scale up again what was scaled down.

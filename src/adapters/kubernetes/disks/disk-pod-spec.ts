@@ -22,7 +22,7 @@ import { parseKubeQuantity } from './claims.ts'
 /** Kubernetes waits 6 min before it detaches a volume from a failed Kubernetes node, and only then attaches it again. */
 export const DISK_POD_START_TIMEOUT_MS = minutes(10)
 /** After it has run for this time the pod ends, even if kdr was killed. */
-const MAX_LIFETIME_MS = minutes(15)
+export const DISK_POD_LIFETIME_MS = minutes(15)
 export const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
 export const PURPOSE_LABEL = 'kdr.dev/purpose'
 
@@ -107,7 +107,7 @@ export const buildDiskPod = (
   const template: Partial<V1PodSpec> =
     getPodTemplate(entry)?.spec ?? entry.deployment?.spec?.template.spec ?? pod?.spec ?? {}
   const nodeAffinity = template.affinity?.nodeAffinity
-  const lifetime = request.purpose === 'copy-replicas' ? REPLICA_COPY_LIFETIME_MS : MAX_LIFETIME_MS
+  const lifetime = request.purpose === 'copy-replicas' ? REPLICA_COPY_LIFETIME_MS : DISK_POD_LIFETIME_MS
   const spec: V1PodSpec = {
     ...pick(template, INHERITED_FIELDS),
     // A pod that is already placed may have older rules than the template.

@@ -1,5 +1,6 @@
 // Reads and changes the disks of a node whose own pod is not running. A volume claim can be reached only through a pod,
-// so kdr creates a temporary "disk pod" that mounts the claims, runs commands in it, and then deletes it.
+// so kdr creates a temporary "disk pod" that mounts the claims, runs commands in it, and then deletes it. If
+// Kubernetes allows no second pod on a claim, disk-container.ts takes its place.
 
 import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { omitUndefined } from '../../../collections.ts'
@@ -32,6 +33,7 @@ import { replaceLostClaims } from '../strimzi/pod-set-writes.ts'
 import { readKubeWorkload } from '../workload-writes.ts'
 import { buildNewVolumeAffinity } from './affinity.ts'
 import { buildDiskCommand, buildUnmountedDiskCommand, parseDiskScriptOutput, readPodMetadataLog } from './contents.ts'
+import { findExclusivePod, submitDiskContainer, withDiskContainer } from './disk-container.ts'
 import { type DiskPodRules, requireUnselectedLabels, submitDiskPod } from './disk-pod-admission.ts'
 import {
   buildDiskPod,
@@ -202,6 +204,9 @@ export const openDiskPodRunner = (client: KubeClient, rules: DiskPodRules): Disk
   const spared = new Set<string>()
   const enqueue = createSerialQueue()
   return async (entry, request, work, signal) => {
+    const exclusive = await findExclusivePod(client, entry, request, signal)
+    if (exclusive !== null) return withDiskContainer(client, exclusive, request, work, signal)
+
     // Only controllers get new volumes while no other pod of their workload runs.
     const affinity =
       entry.pod === null && entry.roles.includes('controller')
@@ -308,8 +313,8 @@ const mountReadOnly = (entry: ExpectedPod): DiskPodRequest => {
 }
 
 /**
- * Submits the node's disk pod as a server-side dry run, as it would be while the node has no pod. Throws
- * `disk-unreachable`, and the API server's errors.
+ * Submits the node's disk pod as a server-side dry run, as it would be while the node has no pod, and also the
+ * ephemeral container if its claims need one. Throws `disk-unreachable`, and the API server's errors.
  */
 export const tryDiskPod = async (client: KubeClient, rules: DiskPodRules, entry: ExpectedPod, signal: AbortSignal) => {
   const body = buildDiskPod(entry, mountReadOnly(entry), rules.diskPod ?? {})
@@ -317,6 +322,8 @@ export const tryDiskPod = async (client: KubeClient, rules: DiskPodRules, entry:
   await requireUnselectedLabels(client, body, rules, signal)
   // The API server notices a pod of the same name only after it has admitted this one.
   await submitDiskPod(client, entry, body, 'dry-run', signal).catch(onCode(null, 'conflict'))
+  const exclusive = await findExclusivePod(client, entry, mountReadOnly(entry), signal)
+  if (exclusive !== null) await submitDiskContainer(client, exclusive, mountReadOnly(entry), 'dry-run', signal)
 }
 
 /** Reads the small files of a stopped node's log directories. Throws the same errors as `readUnmountedDisks`. */

@@ -49,7 +49,7 @@ export interface PodDataMount {
   readonly claim: string | null
 }
 
-const getVolumeClaimName = (volume: V1Volume, pod: string): string | null =>
+export const getVolumeClaimName = (volume: V1Volume, pod: string): string | null =>
   volume.persistentVolumeClaim?.claimName ?? (volume.ephemeral === undefined ? null : `${pod}-${volume.name}`)
 
 /** Returns whether this kind of volume can have a node's data. All other kinds are configuration. */

@@ -49,7 +49,9 @@ describe('the RBAC roles in deploy/', () => {
     const optional = ['limitranges', 'services', 'daemonsets.apps', 'replicasets.apps'].map(
       (each) => `Role: list ${each}`,
     )
-    expect(granted('rbac-recovery.yaml')).toEqual([...asked('everything'), ...optional].sort())
+    expect(granted('rbac-recovery.yaml')).toEqual(
+      [...asked('everything'), ...optional, 'Role: patch pods/ephemeralcontainers'].sort(),
+    )
   })
   it('grants the rebuild permissions cluster-wide in rbac-strimzi-rebuild.yaml, plus optional ones for Helm and GitOps', () => {
     const optional = [

@@ -1,7 +1,7 @@
 // What released versions of kdr wrote, on a cluster of today. Their backups restore every record, group and schema, and
 // nothing else.
 import { execFile } from 'node:child_process'
-import { cpSync, readFileSync } from 'node:fs'
+import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -63,7 +63,11 @@ const look = async ({ clients }: ProcessLab, topics: readonly string[]): Promise
   return linesOf((await promisify(execFile)(java, argv, { maxBuffer: 1 << 28 })).stdout)
 }
 
-const samples = { '0.1.0': unpackReleasedSamples('0.1.0'), '7d68559': unpackReleasedSamples('7d68559') }
+const samples = {
+  '0.1.0': unpackReleasedSamples('0.1.0'),
+  '7d68559': unpackReleasedSamples('7d68559'),
+  '0.6.0': unpackReleasedSamples('0.6.0'),
+}
 const SHOP = ['shop.customers', 'shop.orders']
 
 let lab: ProcessLab
@@ -73,6 +77,38 @@ beforeAll(async () => {
 afterAll(async () => {
   await stopProcessLab(lab)
   for (const each of Object.values(samples)) each.remove()
+})
+
+const deleteRestoredTopics = async (): Promise<void> => {
+  // With its topics, the group loses its offsets.
+  const signal = AbortSignal.timeout(60_000)
+  const restored = async () =>
+    (await lab.clients.kafka.metadata(signal)).partitions.topics
+      .map(({ name }) => name)
+      .filter((name) => !name.startsWith('__'))
+  const old = await restored()
+  if (old.length > 0) await lab.clients.kafka.deleteTopics(old, signal)
+  await waitUntil('the topics are gone', async () => (await restored()).length === 0)
+}
+
+it('restores exactly the records and offsets of the encrypted store that kdr protect 0.6.0 wrote', async () => {
+  const { folder } = samples['0.6.0']
+  await deleteRestoredTopics()
+  const config = path.join(folder, 'kdr.yaml')
+  writeFileSync(config, 'backup: { encryption: { passphrase: { env: SAMPLE_PASSPHRASE } } }\n')
+  const flags = ['--config', config, '--cluster', CLUSTER, '--store', path.join(folder, 'store'), ...RESTORE_GRANTS]
+  const env = { SAMPLE_PASSPHRASE: 'correct-horse' }
+  expectExit(await lab.sandbox.kdr(['backup', 'restore', 'latest', 'all', ...flags], { env }), 0)
+
+  const seen = await look(lab, ['shop.orders', 'shop.payments'])
+  const records = seen
+    .filter(({ group }) => group === undefined)
+    .map(plain)
+    .map(({ topic, partition, timestamp, key, value }) =>
+      [topic, partition, timestamp, key, value].map(String).join(' '),
+    )
+  expect(records.sort()).toEqual(readFileSync(path.join(folder, 'records.txt'), 'utf8').trim().split('\n').sort())
+  expect(seen.filter(({ group }) => group === 'billing').map(({ offset }) => offset)).toEqual([7])
 })
 
 describe.each([
@@ -85,15 +121,7 @@ describe.each([
     const { folder } = samples[release]
     let seen: readonly Row[]
     beforeAll(async () => {
-      // With its topics, the group loses its offsets.
-      const signal = AbortSignal.timeout(60_000)
-      const restored = async () =>
-        (await lab.clients.kafka.metadata(signal)).partitions.topics
-          .map(({ name }) => name)
-          .filter((name) => !name.startsWith('__'))
-      const old = await restored()
-      if (old.length > 0) await lab.clients.kafka.deleteTopics(old, signal)
-      await waitUntil('the topics are gone', async () => (await restored()).length === 0)
+      await deleteRestoredTopics()
       const flags = ['--cluster', CLUSTER, '--store', path.join(folder, store), ...RESTORE_GRANTS]
       const result = await lab.sandbox.kdr(['backup', 'restore', 'latest', 'all', ...flags])
       expectExit(result, 0)

@@ -22,7 +22,7 @@ import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
 import { RunHalt, StepFailure } from './outcome.ts'
-import { buildPreview } from './preview.ts'
+import { buildWarnedPreview } from './preview.ts'
 import {
   EFFECTS,
   type Effect,
@@ -324,7 +324,7 @@ export const approveStep = async (
     const forced = await runGuardsWithRetry(context, step, key, target, resolveAgain, survey)
     if (forced === undefined) return undefined
 
-    const preview = buildPreview(context.deps, step, target)
+    const preview = buildWarnedPreview(context.deps, step, target, context.surveyMemory.last)
     const effect = computeStepEffect(step, target, forced) as ApprovedAction['effect']
     context.journal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: false })
     const gate = buildGate({

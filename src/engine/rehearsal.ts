@@ -25,7 +25,7 @@ import { addLossWarning } from './loss-warning.ts'
 import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
 import { withStepNumber } from './outline.ts'
 import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
-import { buildPreview } from './preview.ts'
+import { buildWarnedPreview } from './preview.ts'
 import { continueIfAllowed } from './step/facts.ts'
 import { isWriteStep, type Step, UndecidedError, type WriteStep } from './step.ts'
 import { classifyResult, createProgressReporter } from './wait.ts'
@@ -358,7 +358,7 @@ const previewWriteStep = async (
   now: Survey,
 ): Promise<void> => {
   const { refused, forced } = runGuards(step, now, target, rehearsal.deps.force)
-  const preview = buildPreview(rehearsal.deps, step, target)
+  const preview = buildWarnedPreview(rehearsal.deps, step, target, now)
   const effect = computeStepEffect(step, target, forced)
   rehearsal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: rehearsal.projected !== null })
 

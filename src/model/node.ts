@@ -368,6 +368,11 @@ export interface ClusterNode {
   /** Each start gives it any free address, perhaps the last one of another node. */
   readonly maySwapAddress?: true
   readonly volumes: readonly NodeVolume[]
+  /**
+   * Set if its data is on the disks of one Kubernetes node. `isProtected`: kdr has seen the annotation that keeps a
+   * node autoscaler from deleting that machine.
+   */
+  readonly localDisks?: { readonly machine: string; readonly isProtected: boolean }
   /** Set if the node's container is gone, and may have left volumes behind. */
   readonly detached?: DetachedVolumes
   /** Descriptions of unused volumes that would fit the node, but have another cluster id than the backups. */
@@ -397,6 +402,8 @@ export interface ClusterNode {
   readonly logsLoadedAt?: Instant
   /** Set if its pod runs, but is not ready. */
   readonly isUnready?: true | undefined
+  /** Set if its pod is ready, but must stay so for this long before the next pod is created (minReadySeconds). */
+  readonly minReadyLeft?: Millis | undefined
   /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
   readonly servingErrors?: { readonly repeated: readonly string[]; readonly last: string }
 }

@@ -3,6 +3,7 @@
 // `project…`), and build the steps.
 //
 // An "operator" here is a Kubernetes operator such as Strimzi.
+
 import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
@@ -10,8 +11,10 @@ import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
+import { isWaitingFor } from '../judgement/survey-views.ts'
 import { hasFacts } from '../model/facts.ts'
 import { isKnownFalse, known, valueForDisplay } from '../model/known.ts'
+import { warnOfAutoscaler } from '../model/local-volumes.ts'
 import {
   type ClusterNode,
   hasOldRevision,
@@ -131,6 +134,7 @@ export const buildStopStep = <T extends NodeTarget>(
       ...spec.describe(target),
       commands: [commands.stop(target.member, spec.stop.grace)],
     }),
+    warnings: (now, { member }) => warnOfAutoscaler(now, [member]),
     act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, spec.stop, signal),
     expect: (now, target) => {
       const stopped = withNodeStopped(now, target.member)
@@ -182,6 +186,13 @@ const projectReleased = (now: Survey, member: string, endsPause: boolean): Surve
   return projectOperator(starting, { heldDown: null, pause: null })
 }
 
+/** To start a node whose pod has crashed, kdr deletes that pod. A node without a pod has none to lose. */
+export const warnOfPodReplacement = (now: Survey, names: readonly string[]): readonly string[] => {
+  const hasPod = (node: ClusterNode) => !isWaitingFor(node, 'ScaledDown') && !isWaitingFor(node, 'NotCreated')
+  const nodes = names.flatMap((name) => findNodeByName(now, name) ?? [])
+  return warnOfAutoscaler(now, listNames(nodes.filter(hasPod)))
+}
+
 export interface StartTarget {
   readonly member: string
   /** The acknowledged records that are on no disk, and whose loss this start makes permanent. */
@@ -224,6 +235,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
         commands: [...deletions, commands.start(target.member, spec.listStartedBefore?.())],
       }
     },
+    warnings: (now, { member }) => warnOfPodReplacement(now, [member]),
     act: async (world, target, signal) => {
       const { member: name, operated } = target
       spec.onStart(target)

@@ -158,8 +158,8 @@ export const openKubernetesClients = (mode: QuorumMode, namespace: string, timeo
 export const openKafkaDeployment = async (
   kind: QuorumMode,
   services: readonly 'schema-registry'[] = [],
+  namespace = `kdr-test-${kind}`,
 ): Promise<KafkaDeployment> => {
-  const namespace = `kdr-test-${kind}`
   const more = { KDR_LAB_WITH: services.join() }
   deployKafka(kind, namespace, more)
   const sandbox = createSandbox()

@@ -24,8 +24,9 @@ const getStatefulSetName = (role: LabNodeRole): string => (role === 'broker' ? '
 export const openKubernetesTestLab = async (
   mode: QuorumMode,
   services: readonly 'schema-registry'[] = [],
+  ownNamespace?: string,
 ): Promise<KubernetesTestLab> => {
-  const deployment = await openKafkaDeployment(mode, services)
+  const deployment = await openKafkaDeployment(mode, services, ownNamespace)
   await deployment.healthy()
   const { sandbox, namespace, cluster, clients, ledger } = deployment
   const faults = openKubernetesFaults(getKubernetesSettings(namespace))

@@ -3,16 +3,18 @@
 //
 // An incarnation identifies one start of a node's container, and is null while that does not run. `ref.uid` is the
 // incarnation that kdr saw when it planned the change.
+
 import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { extendOrdinalRange, type NodeRole } from '../../model/node.ts'
+import { extendOrdinalRange, type NodeRole, parsePodOrdinal } from '../../model/node.ts'
 import { GRACEFUL_STOP_MS, type NodeRef, type NodeStart } from '../../ports/platform.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { KubeClient } from './client.ts'
 import { formatClientKubectl } from './kubectl-commands.ts'
 import { toWorkloadRef } from './objects.ts'
+import { computeMaxMinReadyWait } from './read/min-ready.ts'
 import {
   getMainContainerStatus,
   getPodIncarnation,
@@ -275,11 +277,11 @@ const scaleToInclude = (
 
 /**
  * Waits until the pod's container has started. `before` is the pod as kdr first read it, and the runs that it had then
- * do not count.
+ * do not count. With minReadySeconds, each pod with a lower ordinal may delay the start.
  */
 const waitForPodStart = async (
   client: KubeClient,
-  name: string,
+  { name, statefulSet }: Pick<ExpectedPod, 'name' | 'statefulSet'>,
   before: V1Pod | null,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -293,7 +295,7 @@ const waitForPodStart = async (
 
   const last = await pollPod(client, name, isStartedOrStuck, {
     every: POLL_INTERVAL_MS,
-    timeout: START_TIMEOUT_MS,
+    timeout: START_TIMEOUT_MS + computeMaxMinReadyWait(statefulSet, parsePodOrdinal(name)),
     signal,
   })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
@@ -327,11 +329,12 @@ const replaceOldRevision = async (
       })
       if ('error' in last) throw last.error
       const { pod } = last
-      if (pod === null || !isStuck(pod) || !worksOrHasExited(pod)) return waitForPodStart(client, name, old, signal)
+      if (pod === null || !isStuck(pod) || !worksOrHasExited(pod))
+        return waitForPodStart(client, { name, statefulSet }, old, signal)
       const graceSeconds = computeGraceSeconds(pod, GRACEFUL_STOP_MS)
       if (!(await deleteExactPod(client, pod, graceSeconds, signal))) continue
       await waitForPodGone(client, pod, graceSeconds, signal)
-      return waitForPodStart(client, name, pod, signal)
+      return waitForPodStart(client, { name, statefulSet }, pod, signal)
     }
     throw podUnstableError(name)
   }
@@ -362,7 +365,7 @@ export const startNodePod = async (
 
     if (pod !== null) {
       await replaceEndedPod(client, pod, roles, signal)
-      return ref.skipWait ? undefined : waitForPodStart(client, ref.name, pod, signal)
+      return ref.skipWait ? undefined : waitForPodStart(client, { name: ref.name, statefulSet }, pod, signal)
     }
 
     // The pod does not exist. If its workload is scaled down, kdr scales it up, and tries again if that has changed
@@ -376,7 +379,7 @@ export const startNodePod = async (
       absent?.reason !== 'ScaledDown' ||
       (await scaleToInclude(client, statefulSet, ref, atLeast, signal))
     )
-      return ref.skipWait ? undefined : waitForPodStart(client, ref.name, null, signal)
+      return ref.skipWait ? undefined : waitForPodStart(client, { name: ref.name, statefulSet }, null, signal)
   }
 
   throw new KdrError(`the workload of ${ref.name} changes so often that kdr cannot scale it`, {

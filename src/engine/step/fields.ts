@@ -217,6 +217,8 @@ export interface StepEffect<T> {
 export interface NodeEffect<T> {
   /** Takes the effect back if the run ends early. It runs without a question, so the preview must announce it. */
   readonly undo?: Step
+  /** Risks that the question adds to the preview. They come from the survey, and so are no part of the target. */
+  readonly warnings?: (now: Survey, target: T) => readonly string[]
   /** The node that the step starts. The intent has its name. */
   readonly startsNode?: (target: T) => string
   /**

@@ -12,6 +12,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs, type Known, known, mapKnown } from '../../model/known.ts'
+import { formatProtectCommand, hasUnreadVolume, listUnprotectedMachines } from '../../model/local-volumes.ts'
 import type { ClusterNode, NodePrecautions, NodeRole, NodeVolume } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -412,6 +413,26 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   return passUnlessUnseen('data outlasts pods, claims and StatefulSets')
 }
 
+const checkLocalVolumes = ({ survey }: ReadinessFacts): ReadinessAnswer => {
+  if (survey.target.platform !== 'kubernetes') return null
+  const nodes = listActiveDataNodes(survey)
+  if (!nodes.known) return unknownReadiness(nodes.why)
+
+  const machines = listUnprotectedMachines(nodes.value)
+  if (machines.length > 0)
+    return failReadiness(
+      `the local volumes on ${joinTruncated(machines)} end with these machines: ` +
+        'a node autoscaler may delete them while a recovery has removed their pods',
+      'annotate the Kubernetes nodes, and new ones in their node pool; an annotation on a pod ends with the pod. ' +
+        'With Karpenter, also set expireAfter: Never',
+      [formatProtectCommand(survey, machines)],
+    )
+  // The check of the data volumes names the permission that kdr lacks.
+  if (nodes.value.some(hasUnreadVolume)) return null
+  const local = nodes.value.filter(({ localDisks }) => localDisks !== undefined)
+  return passReadiness(toEvidence(local.length, 'node'), 'node autoscalers spare the machines with local volumes')
+}
+
 /** The first broker always starts alone, so a smaller StatefulSet gains nothing from the policy Parallel. */
 const MIN_PODS_FOR_GROUPS = 3
 
@@ -439,6 +460,7 @@ export const PLATFORM_READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'machines', title: 'Machines', severity: 'high', evaluate: checkMachines },
   { id: 'racks', title: 'Racks and zones', severity: 'high', evaluate: checkRacks },
   { id: 'data-volumes', title: 'Data volumes', severity: 'high', evaluate: checkDataVolumes },
+  { id: 'local-volumes', title: 'Local volumes', severity: 'medium', evaluate: checkLocalVolumes },
   { id: 'disruption-budget', title: 'Maintenance', severity: 'high', evaluate: checkDisruptionBudgets },
   { id: 'liveness-probe', title: 'Liveness probes', severity: 'high', evaluate: checkLivenessProbes },
   { id: 'grace-period', title: 'Time to stop', severity: 'high', evaluate: checkGracePeriod },

@@ -1,6 +1,7 @@
 // Stops the brokers and holds them, so that kdr can copy replicas between their disks (see
 // partitions/copy-replicas.ts). After a power cut, the platform may keep restarting the brokers, or they may be running
 // and waiting for their quorum. kdr stops them only while no broker serves clients.
+
 import { unique } from '../../collections.ts'
 import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
 import { hasQuorum } from '../../judgement/brokers/status.ts'
@@ -21,6 +22,7 @@ import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, listNodesWithRole, type SurveyWith } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse } from '../../model/known.ts'
+import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
@@ -116,6 +118,7 @@ const holdBrokers = (disks: ReplicaDisks): Step =>
       changes: ['no broker serves clients now. They stay stopped until kdr starts them'],
       commands: formatHoldCommands(target, commands),
     }),
+    warnings: (now, { members }) => warnOfAutoscaler(now, members),
     act: stopNodes,
     expect: (now, { members }) =>
       members.reduce(projectHeld, listBrokersOnNodes(now, members).reduce(projectBrokerDown, now)),

@@ -7,7 +7,16 @@
 
 import { unique } from '../../collections.ts'
 import { nameManifestFile } from '../../engine/cut-off-sets.ts'
-import { act, type Decision, decide, doneWith, type Guard, type Step, waitFor } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  doneWith,
+  type Guard,
+  type Step,
+  type StepProgress,
+  waitFor,
+} from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
 import { joinTruncated, listNames } from '../../judgement/findings.ts'
@@ -79,15 +88,12 @@ const describeBlockedPod = (
   return `${node.name} (broker ${broker}) waits until ${condition} (podManagementPolicy OrderedReady)${needed}`
 }
 
-/** Lists the pods before this one in its OrderedReady StatefulSet that run, but are not ready. */
-const listUnreadyBefore = (now: SurveyWith<'members'>, node: ClusterNode | undefined): readonly ClusterNode[] => {
+/** Lists the pods before this scaled-down one in its OrderedReady StatefulSet. */
+const listLowerPods = (now: SurveyWith<'members'>, node: ClusterNode | undefined): readonly ClusterNode[] => {
   const set = getNodeStatefulSet(node)
   if (node === undefined || set?.ordered !== true || !isWaitingFor(node, 'ScaledDown')) return []
   return now.members.value.filter(
-    (other) =>
-      other.isUnready &&
-      getNodeStatefulSet(other)?.name === set.name &&
-      parsePodOrdinal(other.name) < parsePodOrdinal(node.name),
+    (other) => getNodeStatefulSet(other)?.name === set.name && parsePodOrdinal(other.name) < parsePodOrdinal(node.name),
   )
 }
 
@@ -101,7 +107,8 @@ const listPodsInTheWay = (
   node: ClusterNode,
   forSpeed = false,
 ): readonly ClusterNode[] => {
-  const blockers = unique([...listBlockingPods(node, now.members.value), ...listUnreadyBefore(now, node)])
+  const unready = listLowerPods(now, node).filter(({ isUnready }) => isUnready)
+  const blockers = unique([...listBlockingPods(node, now.members.value), ...unready])
   if (blockers.length === 0 || forSpeed || hasNoPod(node) || hasOldRevision(node)) return blockers
 
   // kdr makes no room yet on the full disk of a broker that would then start by itself and could lead without all
@@ -358,6 +365,15 @@ export const allowParallelPodStart = (
 /** How long a pod may stay unready once its broker is back. A probe may wait for replicas on the pods that it blocks. */
 const READY_TIMEOUT_MS = minutes(3)
 
+const checkMinReadyPassed = (now: Survey, pods: readonly string[]): StepProgress => {
+  const young = pods.flatMap((name) => findNodeByName(now, name) ?? []).filter(({ minReadyLeft }) => minReadyLeft)
+  if (young.length === 0)
+    return { state: 'done', detail: 'no running pod with a lower ordinal is unready', routine: true }
+  const detail = `${joinTruncated(listNames(young))} is ready, but not for minReadySeconds yet`
+  const remaining = Math.max(...young.map(({ minReadyLeft = 0 }) => minReadyLeft))
+  return { state: 'under-way', detail, left: remaining, remaining }
+}
+
 const waitForLowerPods = (broker: number): Step =>
   waitFor<{ readonly pods: readonly string[]; readonly since: Instant }>({
     id: 'await-lower-pods',
@@ -368,16 +384,17 @@ const waitForLowerPods = (broker: number): Step =>
     resolve: async (world) => {
       const now = await world.survey()
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-      const pods = listNames(listUnreadyBefore(now, findBrokerNode(now, broker)))
+      const lower = listLowerPods(now, findBrokerNode(now, broker))
+      const pods = listNames(lower.filter(({ isUnready, minReadyLeft }) => isUnready || minReadyLeft !== undefined))
       if (pods.length > 0) return { target: { pods, since: now.takenAt } }
       return findUnreadPod(now, [broker]) ?? { nothing: 'no running pod with a lower ordinal is unready' }
     },
     preview: ({ pods }) => `wait until ${joinTruncated(pods)} is ready`,
-    expect: (now, { pods }) => pods.reduce((after, name) => projectNode(after, name, { isUnready: undefined }), now),
+    expect: (now, { pods }) =>
+      pods.reduce((after, name) => projectNode(after, name, { isUnready: undefined, minReadyLeft: undefined }), now),
     done: doneWith(['members'], (now, { pods, since }) => {
       const left = pods.filter((name) => findNodeByName(now, name)?.isUnready)
-      if (left.length === 0)
-        return { state: 'done', detail: 'no running pod with a lower ordinal is unready', routine: true }
+      if (left.length === 0) return checkMinReadyPassed(now, pods)
       const state = now.takenAt - since < READY_TIMEOUT_MS ? 'under-way' : 'done'
       return { state, detail: `${joinTruncated(left)} runs, but is not ready` }
     }),

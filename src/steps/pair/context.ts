@@ -278,6 +278,7 @@ export const onSource = ({ incoming: { source } }: PairMove, step: Step): Step =
         name,
         check: (now: Survey, data: unknown) => check(toSource(now), data),
       })),
+      warnings: (now: Survey, data: unknown) => step.warnings?.(toSource(now), data) ?? [],
       act: (world: WriteWorld, data: unknown, signal: AbortSignal) =>
         step.act({ ...adapt(world), change: getWriter(world, source) }, data, signal),
     }),

@@ -10,6 +10,7 @@
 // The clients move from the source cluster to the target cluster; `move.incoming` has both. In the code, `now` is a
 // survey of the target cluster, and `getPair(now).source` is that of the source. `getPairRecord(now)` is the state of
 // the move, which kdr stores on both clusters.
+
 import { pick, unique } from '../../collections.ts'
 import { act, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError, onCode } from '../../errors.ts'
@@ -36,6 +37,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import type { WriteBlock } from '../../model/pair/pair.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -335,6 +337,15 @@ export const holdBrokersDown = (cluster: string): Step =>
           ? sets.map(({ name }) => formatKubectl(commands, `scale statefulset ${shellQuote(name)} --replicas=0`))
           : running.map(({ name }) => commands.stop(name, SHORT_GRACE_STOP_OPTIONS.grace)),
     }),
+    warnings: (now) =>
+      hasFacts(now, 'members')
+        ? warnOfAutoscaler(
+            now,
+            listNodesWithRole(now, 'broker')
+              .filter(canHold)
+              .map(({ name }) => name),
+          )
+        : [],
     act: async ({ change: { platform } }, { sets, running }, signal) => {
       for (const set of sets) await platform.workloads?.scale(set, 0, signal)
       await Promise.all(

@@ -32,6 +32,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue, unknown, valueOrSafeChoice } from '../../model/known.ts'
+import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
 import type { WriteWorld } from '../../ports/world.ts'
@@ -52,6 +53,7 @@ import {
   observeNode,
   planOperatedStart,
   unknownNodeState,
+  warnOfPodReplacement,
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
@@ -215,6 +217,7 @@ const stopForRebuild = (compared: Decision<CopyComparison>): Step =>
       ],
       commands: formatHoldCommands({ members, sets }, commands),
     }),
+    warnings: (now, { members }) => warnOfAutoscaler(now, members),
     act: stopNodes,
     expect: projectStopped,
     done: checkNodesHeld,
@@ -450,6 +453,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       changes: [...unpause, 'the controllers elect a leader, and running brokers follow it'],
       commands: unique(members.map((name, at) => commands.start(name, members.slice(0, at)))),
     }),
+    warnings: (now, { members }) => warnOfPodReplacement(now, members),
     act: async (world, { members }, signal) => {
       disks.expire(brokers)
       // Ignore `member-changed`: the node's StatefulSet may already have started it together with another node.

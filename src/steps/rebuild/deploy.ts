@@ -23,7 +23,7 @@ import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { explainUnread, hasFacts, listUnmatchedBrokerNodes } from '../../model/facts.ts'
-import { isKnownAs } from '../../model/known.ts'
+import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { describeMove, formatLocation, type PlatformLocation } from '../../model/location.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -31,6 +31,7 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import { warnOfPodReplacement } from '../nodes.ts'
 import { applyRefusal, trackRefusal } from './refused-login.ts'
 
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
@@ -193,6 +194,14 @@ export const buildDeployStep = (
         ...diff,
       ]),
     }),
+    // A rebuild deletes the pod sets of a Kubernetes operator, and their pods with them.
+    warnings: (now) => {
+      const operated = valueForDisplay(now.members, []).filter(({ operator }) => operator !== undefined)
+      return warnOfPodReplacement(
+        now,
+        operated.map(({ name }) => name),
+      )
+    },
     act: async (world, { digest }, signal) => {
       const report = (detail: string): void => {
         world.interruptSignal.throwIfAborted()

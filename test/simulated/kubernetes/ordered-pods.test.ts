@@ -84,6 +84,26 @@ it.each([
   expect(listChanges(simulation)).toBe(changes)
 })
 
+it('starts no pod before minReadySeconds of the lower one are over, however long, and keeps the StatefulSet', async () => {
+  const simulation = await openScaledDown('kraft')
+  const { ports, clock, state } = simulation
+  const availableAt = clock.now() + minutes(20)
+  const startedEarly = new Set<string>()
+  const members: typeof ports.platform.members = async (signal) => {
+    const minReadyLeft = availableAt - clock.now()
+    if (minReadyLeft > 0 && getSet(simulation).replicas > 1) startedEarly.add('kafka-1')
+    return (await ports.platform.members(signal)).map((node) =>
+      node.name === 'kafka-0' && state.isUp(1) && minReadyLeft > 0 ? { ...node, minReadyLeft } : node,
+    )
+  }
+  const { result } = await recoverBrokers({
+    ...simulation,
+    ports: { ...ports, platform: { ...ports.platform, members } },
+  })
+  expect(result.outcome, result.why).toBe('recovered')
+  expect([listChanges(simulation), ...startedEarly]).toEqual(['kafka-0 kafka-1 kafka-2'])
+})
+
 describe.each(['Parallel', 'OrderedReady'])('a recreation as %s that is cut off after the deletion', (policy) => {
   const manifest = '{"name":"kafka"}'
   const cutOff = async () => {

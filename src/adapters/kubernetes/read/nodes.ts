@@ -16,12 +16,14 @@ import {
 } from '../../../model/node.ts'
 import { formatRetainCommand } from '../claim-retention.ts'
 import type { KubeClient } from '../client.ts'
+import { findLocalDisks } from '../disks/local-disks.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import type { KubeconfigChoice } from '../kubeconfig-files.ts'
 import { createKubectlFormatter, createKubectlScope } from '../kubectl-commands.ts'
 import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
 import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
+import { computeMinReadyLeft } from './min-ready.ts'
 import { findPodManagingTool, getPodWorkload, getRestartPolicy } from './owners.ts'
 import {
   type EventsByObject,
@@ -273,6 +275,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
   const rollout = lifecycle.state.known ? findPodRollout(entry, { pods: snapshot.pods, client, scope, now }) : null
   const finishedRollout =
     lifecycle.state.known && findFinishedRollout(entry, { pods: snapshot.pods, client, scope, now })
+  const minReadyLeft = running ? computeMinReadyLeft(pod, entry.statefulSet, now) : 0
   const workload = getPodWorkload(entry, snapshot)
   const knownWorkload = valueForDisplay(workload, null)
   const deletesClaims =
@@ -291,6 +294,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...(rollout?.revision === 'old' && !running && { state: known('stopped', lifecycle.state.by) }),
     waiting: explainPodWaiting(entry, volumes, snapshot, events, now),
     ...(running && pod !== null && !isPodReady(pod) && { isUnready: true }),
+    ...(minReadyLeft > 0 && { minReadyLeft }),
     restartPolicy: getRestartPolicy(entry),
     machine: kubeNode,
     nodeTrouble: findKubeNodeProblem(kubeNode, snapshot.nodes),
@@ -299,6 +303,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     ...(deletesClaims && { retainCommand: formatRetainCommand(context.client, knownWorkload.name) }),
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
+    ...findLocalDisks(entry, volumes, snapshot),
     configured: getContainerSettings(entry.declared ?? container, roles),
     ...getZooKeeperConnect(entry),
     owner,

@@ -5,11 +5,13 @@ import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet }
 import { KdrError } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
 import type { NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
+import { formatDuration } from '../../../units.ts'
 import { hasKafkaRole, type NodeEnvironment } from '../../nodes/environment.ts'
 import { identifyNode, type NodeIdentity } from '../../nodes/identify.ts'
 import { getDeclaredReplicas } from '../objects.ts'
 import { getControllerRef, listVisibleObjects } from '../resources.ts'
 import { describeMissingPod, listStrimziNodes, type StrimziNode, withSettingsAsEnv } from '../strimzi/pod-sets.ts'
+import { computeMinReadyLeft, getMinReadyDelay } from './min-ready.ts'
 import { findMainContainer, getMainContainer, getPodName, hasPodEnded, isPodReady, type PodWaitReason } from './pods.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
@@ -389,12 +391,13 @@ const describeNotCreated = (
     .map((other) => `${name}-${other}`)
     .find((other) => {
       const pod = pods.get(other)
-      return pod === undefined || !isPodReady(pod)
+      return pod === undefined || !isPodReady(pod) || computeMinReadyLeft(pod, statefulSet, Date.now()) > 0
     })
+  const delay = getMinReadyDelay(statefulSet)
+  const condition =
+    delay === 0 ? 'is ready (OrderedReady)' : `has been ready for ${formatDuration(delay)} (minReadySeconds)`
   const why =
-    blocking === undefined
-      ? 'its controller has not created it'
-      : `it has to wait until ${blocking} is ready (OrderedReady)`
+    blocking === undefined ? 'its controller has not created it' : `it has to wait until ${blocking} ${condition}`
 
   return {
     reason: 'NotCreated',

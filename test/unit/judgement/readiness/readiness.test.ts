@@ -420,3 +420,27 @@ describe('the start order of pods', () => {
     expect(judge(workload)?.result).toBe(result)
   })
 })
+
+describe('local volumes', () => {
+  const judge = (change: Partial<ClusterNode>) => {
+    const facts = onSurvey((survey) => ({
+      ...changeNode(survey, 'kafka1', change),
+      target: { ...survey.target, platform: 'kubernetes' },
+    }))
+    return checkReadiness(facts, []).find(({ id }) => id === 'local-volumes')
+  }
+
+  it('prints the command that keeps node autoscalers from deleting their machines', () => {
+    expect(judge({ localDisks: { machine: 'vm1', isProtected: false } })).toMatchObject({
+      result: 'FAIL',
+      commands: [
+        expect.stringMatching(/annotate --overwrite node vm1 .*do-not-disrupt=true .*scale-down-disabled=true/),
+      ],
+    })
+  })
+
+  it('passes once the machines are protected, and says nothing without local volumes', () => {
+    expect(judge({ localDisks: { machine: 'vm1', isProtected: true } })?.result).toBe('PASS')
+    expect(judge({})).toBeUndefined()
+  })
+})

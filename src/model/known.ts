@@ -19,6 +19,7 @@ export type UnknownCode =
   | 'no-route'
   | 'no-setting'
   | 'no-topic'
+  | 'node-unread'
   | 'not-asked'
   | 'not-configured'
   | 'not-mounted'

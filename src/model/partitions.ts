@@ -1,7 +1,12 @@
 // Holds the partitions of a cluster in a table of typed arrays, without an object for each replica, so that 50,000
 // partitions stay small and fast. A row object is created only on demand. This file also has Kafka's rules for min ISR
 // and for which replica may lead.
-import { type Known, mapKnown, unknown } from './known.ts'
+import { isKnownFalse, isUnknownBecause, type Known, known, mapKnown, unknown } from './known.ts'
+
+export const MIN_ISR_KEY = 'min.insync.replicas'
+export const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
+/** The settings for which it matters which node acts on them. */
+export const NODE_DEFAULT_KEYS = [MIN_ISR_KEY, UNCLEAN_ELECTION_KEY]
 
 /** A node of the tree in which lists of broker ids are looked up. `list` is the number of the list that ends here. */
 interface IdTrieNode {
@@ -52,7 +57,12 @@ export interface TopicInfo {
    * which does.
    */
   readonly minIsrCapped?: boolean
+  /** Each broker's own min ISR, by its id. Omitted unless the topic leaves it to the brokers, and they differ. */
+  readonly minIsrByBroker?: Readonly<Record<number, number>>
+  /** In a survey, this is the value of the nodes that elect leaders. See src/survey/node-defaults.ts. */
   readonly uncleanElection: Known<boolean>
+  /** The keys of those two settings that neither the topic nor a dynamic default sets, so that each node has its own. */
+  readonly leftToNodes?: readonly string[]
   /** cleanup.policy: `delete`, `compact` or both, separated by a comma. */
   readonly cleanupPolicy: Known<string>
   /** remote.storage.enable (KIP-405). Omitted: not known, or a Kafka without that setting. */
@@ -228,20 +238,47 @@ export class PartitionTable {
     })
     return same ? this : PartitionTable.of(this.topics, rows)
   }
+
+  /** A table with the same rows, in which `change` has replaced every topic. It must keep their names. */
+  mapTopics(change: (topic: TopicInfo) => TopicInfo): PartitionTable {
+    const topics = this.topics.map(change)
+    return PartitionTable.byTopic(topics, this.size, (at) => [...this.rowsOf(topics[at]?.name ?? '')])
+  }
 }
 
 /**
  * The number of replicas in sync that acks=all needs for this partition. This is the only place with Kafka's rule
  * (Partition.effectiveMinIsr).
+ *
+ * Each leader enforces its own value. If the brokers differ, `which` chooses among those of the replicas: the `highest`
+ * is what a stop must leave, and the `lowest` is on how many disks an acknowledged record certainly was.
  */
 export const getEffectiveMinIsr = (
   table: PartitionTable,
-  { topic, replicas }: Pick<PartitionRow, 'topic' | 'replicas'>,
+  { topic, replicas, leader = -1 }: Pick<PartitionRow, 'topic' | 'replicas'> & { readonly leader?: number },
+  which: 'leader' | 'highest' | 'lowest' = 'leader',
 ): Known<number> => {
   const info = table.topic(topic)
   if (info === undefined) return unknown(`topic ${topic} could not be read`, 'partition table')
-  return info.minIsrCapped === true ? mapKnown(info.minIsr, (value) => Math.min(value, replicas.length)) : info.minIsr
+  const { minIsrByBroker: byBroker } = info
+  const brokers = which === 'leader' && leader >= 0 ? [leader] : replicas
+  const own = byBroker === undefined ? [] : brokers.flatMap((id) => byBroker[id] ?? [])
+  const pickValue = which === 'lowest' ? Math.min : Math.max
+  const minIsr = own.length === 0 ? info.minIsr : known(pickValue(...own), 'settings of the brokers')
+  return info.minIsrCapped === true ? mapKnown(minIsr, (value) => Math.min(value, replicas.length)) : minIsr
 }
+
+/**
+ * Whether unclean election is off as far as kdr has read. A node whose default is unread matters only for the start of
+ * a stale replica, so this is for all other judgements.
+ */
+export const isUncleanOffWhereRead = ({ uncleanElection }: TopicInfo): boolean =>
+  isKnownFalse(uncleanElection) || isUnknownBecause(uncleanElection, 'node-unread')
+
+/** Belongs to every advice to change min.insync.replicas. */
+export const ELR_ERASURE_WARNING =
+  'Change it only while all partitions of the topic have a leader: ' +
+  'Kafka 4 erases their eligible leader replicas at that change'
 
 /** `orders-3`, as in Kafka's own tools and log directories. */
 export const formatPartition = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
@@ -291,10 +328,21 @@ export const findCrashedLastLeader = (row: PartitionRow): number | null =>
   getLastKnownIsr(row) === null ? findLastKnownLeader(row) : null
 
 /**
- * Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader;
- * null: none, or not known.
+ * Whether Kafka will elect no replica by itself, whichever of them runs. A change of min.insync.replicas erases the ELR
+ * and the last leader (ClearElrRecord), and a partition without a leader has an empty ISR.
+ */
+export const hasNoElectableReplica = (row: PartitionRow): boolean =>
+  row.leader < 0 &&
+  row.isr.length === 0 &&
+  row.elr?.length === 0 &&
+  !row.replicas.includes(findLastKnownLeader(row) ?? -1)
+
+/**
+ * Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader.
+ * The list is empty if Kafka has erased both, and null if they could not be read.
  */
 export const listElectableReplicas = (row: PartitionRow): readonly number[] | null => {
+  if (hasNoElectableReplica(row)) return []
   const lastLeader = findCrashedLastLeader(row)
   return lastLeader === null ? getLastKnownIsr(row) : [lastLeader]
 }

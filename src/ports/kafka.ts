@@ -237,6 +237,16 @@ export interface KafkaReader {
     keys: readonly string[],
     signal: AbortSignal,
   ): Promise<ReadonlyMap<string, Known<ConfigValues>>>
+  /**
+   * The values of `keys` that the broker or KRaft controller at `endpoint` uses for a topic. Nodes differ where the
+   * topic takes their own defaults. Throws if the node does not answer; controllers answer from Kafka 3.7 on (KIP-919).
+   */
+  topicConfigsOnNode(
+    endpoint: string,
+    topic: string,
+    keys: readonly string[],
+    signal: AbortSignal,
+  ): Promise<ConfigValues>
   /** DescribeProducers. Only leaders answer. */
   producers(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly ProducersResult[]>
   /**

@@ -35,6 +35,7 @@ import {
   listBrokerNodeAddresses,
 } from './brokers.ts'
 import { readControllerLog, readKraft } from './kraft.ts'
+import { applyNodeDefaults } from './node-defaults.ts'
 import {
   buildPartitionTable,
   readFullMetadata,
@@ -450,5 +451,10 @@ export const readBrokersAndPartitions = (
 ): Promise<[Survey['brokers'], Survey['partitions']]> => {
   const controllerLog = suppressUnhandledRejection(readControllerFallback(context, discovered))
   const pendingPartitions = readPartitions(context, discovered, controllerLog)
-  return Promise.all([readBrokers(context, discovered, pendingPartitions, controllerLog), pendingPartitions])
+  const withNodeDefaults = pendingPartitions.then(async (table) =>
+    table.known && context.wants('partitions')
+      ? known(await applyNodeDefaults(context, discovered, table.value), table.by)
+      : table,
+  )
+  return Promise.all([readBrokers(context, discovered, pendingPartitions, controllerLog), withNodeDefaults])
 }

@@ -199,6 +199,7 @@ const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings
  */
 export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) => {
   const nextBudget = createBudgetFactory(ports.clock, settings)
+  const nodeAnswers: SurveyContext['nodeAnswers'] = new Map()
   return async (
     aspects: readonly SurveyAspect[],
     base: Survey | null,
@@ -221,6 +222,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       quick,
       base,
       topics,
+      nodeAnswers,
       unfinishedChecks: [],
       ...budget,
     }

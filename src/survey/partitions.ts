@@ -22,6 +22,7 @@ import { type ClusterNode, findCommonSetting } from '../model/node.ts'
 import {
   formatPartition,
   isUnderReplicated,
+  NODE_DEFAULT_KEYS,
   type PartitionRow,
   PartitionTable,
   type TopicInfo,
@@ -284,6 +285,10 @@ const resolveTopicSetting = (
   return file.known ? file : unknown(`${key} is not set in ZooKeeper, no broker answers, and ${file.why}`, ZNODE_SOURCE)
 }
 
+/** Whether it is certain that ZooKeeper has no value for the topic, so that each broker uses that of its file. */
+const isLeftToFiles = (key: string, topicConfig: ZnodeConfig, { dynamic }: TopicConfigDefaults): boolean =>
+  dynamic.known && !(key in topicConfig) && !(key in dynamic.value.defaults) && !dynamic.value.single.has(key)
+
 /** Reads one topic's settings and partitions from its znodes. `live` has the ids of the registered brokers. */
 const readZnodeTopic = async (
   zk: ZooKeeperReader,
@@ -321,6 +326,7 @@ const readZnodeTopic = async (
       resolveTopicSetting('unclean.leader.election.enable', topicConfig, defaults),
       (value) => value === 'true',
     ),
+    leftToNodes: NODE_DEFAULT_KEYS.filter((key) => isLeftToFiles(key, topicConfig, defaults)),
     cleanupPolicy: resolveTopicSetting('cleanup.policy', topicConfig, defaults),
   }
   return { info, rows }

@@ -9,13 +9,7 @@ import type { Fact } from '../model/facts.ts'
 import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
-import {
-  formatPartition,
-  PartitionMap,
-  type PartitionRow,
-  PartitionTable,
-  type TopicInfo,
-} from '../model/partitions.ts'
+import { formatPartition, PartitionMap, type PartitionRow, type TopicInfo } from '../model/partitions.ts'
 import { countMajority, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
 import type { KafkaApplication } from '../model/rebuild.ts'
 import type { RegistryView } from '../model/schema-registry.ts'
@@ -349,19 +343,16 @@ export const projectCancelledMoves = (survey: Survey, cancelled: readonly TopicP
 }
 
 const switchUncleanOff = (survey: Survey, isSelected: (topic: TopicInfo) => boolean): Survey =>
-  projectPart(survey, 'partitions', (table) => {
-    const topics = table.topics.map((topic) =>
-      isSelected(topic) ? { ...topic, uncleanElection: asProjected(false) } : topic,
-    )
-    return PartitionTable.of(topics, [...table.rows()])
-  })
+  projectPart(survey, 'partitions', (table) =>
+    table.mapTopics((topic) => (isSelected(topic) ? { ...topic, uncleanElection: asProjected(false) } : topic)),
+  )
 
 /** Projects that unclean election is off for every topic. */
 export const projectUncleanOff = (survey: Survey): Survey => switchUncleanOff(survey, () => true)
 
 /**
  * Projects that unclean election is off for the topics whose setting is unknown. A recovery switches it off as soon as
- * the first broker is back, before any other starts.
+ * the first broker is back, before any other starts. The default of a node that kdr cannot read stays unknown.
  */
 export const projectUnknownUncleanOff = (survey: Survey): Survey =>
-  switchUncleanOff(survey, ({ uncleanElection }) => !uncleanElection.known)
+  switchUncleanOff(survey, ({ uncleanElection }) => !uncleanElection.known && uncleanElection.code !== 'node-unread')

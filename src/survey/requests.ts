@@ -170,6 +170,8 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly base: Survey | null
   /** The topics whose contents are read. If omitted or null, all are. */
   readonly topics?: readonly string[] | null
+  /** What single nodes have said of their defaults, and when. All surveys of one taker share it. */
+  readonly nodeAnswers?: Map<string, { readonly at: Millis; readonly value: string | undefined }>
   /** Filled by `noteIfUnread`. */
   readonly unfinishedChecks: UnfinishedCheck[]
 }

@@ -1,9 +1,10 @@
 // The same contracts on real Kafka, as processes of this machine: one lab per version, shared by all suites.
-import { mkdtempSync, rmSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeAll, describe } from 'vitest'
 import { openProcess } from '../../src/adapters/process/open-process.ts'
+import { readProcessState } from '../../src/adapters/process/state-file.ts'
 import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import { startLab, takeLabDown } from '../../src/lab/lifecycle.ts'
@@ -12,6 +13,7 @@ import type { LabService, LabVersion } from '../../src/model/lab.ts'
 import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { connectLabClients } from '../real/harness.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
+import { describeElectionsContract } from './elections.contract.ts'
 import { describeFaultsContract } from './faults.contract.ts'
 import { describeKafkaContract } from './kafka.contract.ts'
 import { describeKafkaBackupContract } from './kafka-backup.contract.ts'
@@ -25,6 +27,7 @@ import { type ClusterSubject, toClusterSubject } from './subject.ts'
 
 interface ProcessSubject {
   readonly subject: ClusterSubject
+  readonly stateFile: string
   close(): Promise<void>
 }
 
@@ -51,6 +54,7 @@ const startProcessSubject = async (
   const clients = connectLabClients(openProcess(lab.stateFile), lab)
   return {
     subject: toClusterSubject(clients, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)),
+    stateFile: lab.stateFile,
     close: clients.close,
   }
 }
@@ -59,7 +63,7 @@ const startProcessSubject = async (
 const describeWithLab = (
   kafka: LabVersion,
   services: readonly LabService[],
-  suites: (subject: () => Promise<ClusterSubject>) => void,
+  suites: (subject: () => Promise<ClusterSubject>, getStateFile: () => string) => void,
 ): void => {
   describe(`Kafka ${kafka} as processes`, () => {
     const lab = ['contract', kafka, ...services].join('-')
@@ -74,10 +78,14 @@ const describeWithLab = (
       await takeLabDown(lab, home)
       rmSync(home, { recursive: true, force: true })
     })
-    suites(async () => {
+    const getOpened = (): ProcessSubject => {
       if (opened === null) throw new Error('the lab is not up')
-      return opened.subject
-    })
+      return opened
+    }
+    suites(
+      async () => getOpened().subject,
+      () => getOpened().stateFile,
+    )
   })
 }
 
@@ -91,7 +99,7 @@ export const describeRequestContracts = (kafka: LabVersion): void =>
 
 /** All cluster contracts, on a lab of this version. */
 export const describeProcessContracts = (kafka: LabVersion): void =>
-  describeWithLab(kafka, [], (subject) => {
+  describeWithLab(kafka, [], (subject, getStateFile) => {
     describePlatformContract(kafka, subject)
     describeFaultsContract(kafka, subject)
     describeKafkaContract(kafka, subject)
@@ -101,6 +109,12 @@ export const describeProcessContracts = (kafka: LabVersion): void =>
     describeRemovedSegmentsContract(kafka, subject)
     describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () =>
       describeCoordinationContract(kafka, subject),
+    )
+    describe.skipIf(kafka !== '4')('with eligible leader replicas', () =>
+      describeElectionsContract(kafka, subject, (name, key, value) => {
+        const node = readProcessState(getStateFile()).nodes.find((each) => each.name === name)
+        appendFileSync(node?.file ?? '', `${key}=${value}\n`)
+      }),
     )
   })
 

@@ -2,6 +2,7 @@
 import { createSimulation } from '../simulated/simulation.ts'
 import { describeClockContract } from './clock.contract.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
+import { describeElectionsContract } from './elections.contract.ts'
 import { describeFaultsContract } from './faults.contract.ts'
 import { describeKafkaContract } from './kafka.contract.ts'
 import { describeKafkaBackupContract } from './kafka-backup.contract.ts'
@@ -50,6 +51,13 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
     }
   })
 }
+
+const elections = createSimulation({ seed: 7, mode: 'kraft' })
+describeElectionsContract(
+  'simulated (kraft)',
+  async () => ({ mode: 'kraft', ...elections }),
+  (node, key, value) => Object.assign(elections.state.hooks.nodeFiles, { [node]: { [key]: value } }),
+)
 
 describeClockContract('simulated', () => createSimulation({ seed: 7, mode: 'kraft' }).clock)
 

@@ -32,6 +32,8 @@ export interface MisbehaviourOptions {
   readonly hiddenTopics?: readonly string[]
   /** Settings in every broker's own file. */
   readonly files?: Readonly<Record<string, string>>
+  /** Further settings in the files of single nodes, by the name of the node. */
+  readonly nodeFiles?: SimHooks['nodeFiles']
   /** This broker runs on without its log directory: it answers, but its replicas never come back. */
   readonly failedDir?: { readonly broker: number }
   /** The quorum's nodes do not reach each other: when the leader is gone, all others run, but none leads. */
@@ -75,6 +77,7 @@ export const createMisbehaviour = (faults: MisbehaviourOptions, random: SeededRa
     pingIsLost: () => silent(),
     showsFiles: faults.unseenFiles !== true,
     files: faults.files ?? {},
+    nodeFiles: faults.nodeFiles ?? {},
     hasFailedDir: (broker) => faults.failedDir?.broker === broker,
     hidesDisk: (broker) => faults.hiddenDisks?.includes(broker) === true,
     hiddenTopics: faults.hiddenTopics ?? [],

@@ -11,6 +11,7 @@ import {
   readClientSettings,
   readDynamicBrokerConfigs,
   readEffectiveConfigs,
+  readTopicConfigsOnNode,
   readTopicOverrides,
 } from './admin/configs.ts'
 import {
@@ -108,6 +109,8 @@ export const openKafka = (
     endOfEpoch: (partitions, signal) => readEpochEndOffsets(cluster, partitions, signal),
     reassigning: (signal) => listActiveReassignments(cluster, settings.requestTimeout, signal),
     configs: (type, names, keys, signal) => readEffectiveConfigs(cluster, type, names, keys, signal),
+    topicConfigsOnNode: (endpoint, topic, keys, signal) =>
+      readTopicConfigsOnNode(cluster, endpoint, topic, keys, signal),
     producers: (partitions, signal) => describeProducers(cluster, partitions, signal),
     transactions: (signal) => listAllTransactions(cluster, signal),
     mayDescribeAllTransactions: (signal) => mayDescribeAllTransactions(cluster, signal),

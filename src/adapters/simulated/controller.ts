@@ -6,9 +6,10 @@
 // controller has its registration. It "hosts" a partition if it is live and its copy of that partition is usable.
 import { KdrError } from '../../errors.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
+import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import type { SimCluster } from './cluster.ts'
 import { formatInvalidFetchLog, formatReplicaRemovedLog } from './log-lines.ts'
-import type { SimPartition, SimRecord, SimRecordInput, SimTopic } from './state.ts'
+import type { SimNode, SimPartition, SimRecord, SimRecordInput, SimTopic } from './state.ts'
 
 /**
  * Returns a partition's effective `min.insync.replicas`. If the topic has no such setting it is 1, because Kafka 4 with
@@ -19,16 +20,26 @@ export const getSimMinIsr = ({ topic, replicas }: SimPartition): number => {
   return topic.capped ? Math.min(minIsr, replicas.length) : minIsr
 }
 
-const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
+/** Returns the topic's own unclean election setting, or else the dynamic default. All nodes share these. */
+export const findSharedUnclean = (cluster: SimCluster, { configs }: SimTopic): string | undefined =>
+  configs.get(UNCLEAN_ELECTION_KEY) ?? cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY)
 
-/**
- * Returns whether a topic allows unclean elections. Its own setting counts first, then the brokers' dynamic default,
- * then their files.
- */
-export const isUncleanAllowed = (cluster: SimCluster, { configs }: SimTopic): boolean =>
-  (configs.get(UNCLEAN_ELECTION_KEY) ??
-    cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ??
+/** Returns whether this node allows unclean elections for a topic. Without a shared setting, its own file counts. */
+export const isUncleanAllowed = (cluster: SimCluster, topic: SimTopic, node: SimNode | undefined): boolean =>
+  (findSharedUnclean(cluster, topic) ??
+    cluster.hooks.nodeFiles[node?.name ?? '']?.[UNCLEAN_ELECTION_KEY] ??
     cluster.hooks.files[UNCLEAN_ELECTION_KEY]) === 'true'
+
+const findActiveController = (cluster: SimCluster): SimNode | undefined =>
+  cluster.mode === 'kraft'
+    ? cluster.ensemble.nodes.find(({ id }) => id === cluster.ensemble.leader)
+    : cluster.broker(cluster.controller ?? -1)
+
+/** Erases the ELR and the last leader of these topics, as a change of min.insync.replicas does (ClearElrRecord). */
+export const clearSimElr = (topics: Iterable<SimTopic>): void => {
+  for (const { partitions } of topics)
+    for (const partition of partitions) Object.assign(partition, { elr: [], lastKnownElr: [] })
+}
 
 interface LeaderChange {
   readonly leader: number
@@ -159,7 +170,7 @@ const chooseLeaderAndIsr = (cluster: SimCluster, partition: SimPartition): Leade
   const eligible = cluster.mode === 'kraft' ? chooseFromElr(cluster, partition) : undefined
   if (eligible !== undefined) return { leader: eligible, isr: [eligible] }
 
-  const stale = isUncleanAllowed(cluster, partition.topic)
+  const stale = isUncleanAllowed(cluster, partition.topic, findActiveController(cluster))
     ? partition.replicas.find((id) => cluster.hosts(id, partition))
     : undefined
   if (stale !== undefined) return { leader: stale, isr: [stale], unclean: true }

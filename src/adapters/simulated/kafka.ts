@@ -18,10 +18,12 @@ import { type Known, known, unknown, unknownBecause } from '../../model/known.ts
 import {
   formatPartition,
   isProbeTopic,
+  MIN_ISR_KEY,
   type OngoingReassignment,
   type PartitionRow,
   PartitionTable,
   type TopicInfo,
+  UNCLEAN_ELECTION_KEY,
 } from '../../model/partitions.ts'
 import type { GroupInfo, LogDir } from '../../model/survey.ts'
 import type {
@@ -40,10 +42,12 @@ import type {
 import type { SimCluster } from './cluster.ts'
 import {
   appendToLeader,
+  clearSimElr,
   createSimTopic,
   deleteSimTopic,
   electSimLeader,
   excludeIds,
+  findSharedUnclean,
   isUncleanAllowed,
   reassignSimPartition,
   reconcileCluster,
@@ -79,13 +83,14 @@ import {
 } from './state.ts'
 import { listOpenProducers, listSimTransactions } from './transactions.ts'
 
-const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInfo => ({
+const toTopicInfo = (cluster: SimCluster, topic: SimTopic, answering: SimNode, by: string): TopicInfo => ({
   name: topic.name,
   id: topic.id,
   internal: topic.internal,
   minIsr: known(Number(topic.configs.get('min.insync.replicas') ?? '1'), by),
   minIsrCapped: topic.capped,
-  uncleanElection: known(isUncleanAllowed(cluster, topic), by),
+  uncleanElection: known(isUncleanAllowed(cluster, topic, answering), by),
+  leftToNodes: findSharedUnclean(cluster, topic) === undefined ? [UNCLEAN_ELECTION_KEY] : [],
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
   isTiered: topic.configs.get('remote.storage.enable') === 'true',
   // A restore marks a topic with a special setting while it is still loading the topic's records.
@@ -112,11 +117,16 @@ const toPartitionRow = ({
   lastKnownElr,
 })
 
-const buildPartitionTable = (cluster: SimCluster, by: string, hidden: readonly string[] = []): PartitionTable =>
+const buildPartitionTable = (
+  cluster: SimCluster,
+  answering: SimNode,
+  by: string,
+  hidden: readonly string[] = [],
+): PartitionTable =>
   PartitionTable.of(
     [...cluster.topics.values()]
       .filter(({ name }) => !hidden.includes(name))
-      .map((topic) => toTopicInfo(cluster, topic, by)),
+      .map((topic) => toTopicInfo(cluster, topic, answering, by)),
     [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(toPartitionRow),
   )
 
@@ -131,7 +141,7 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
     // With KRaft, Metadata names an arbitrary broker as the controller. -1 means that there is none.
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
-    partitions: buildPartitionTable(cluster, by, cluster.hooks.hiddenTopics),
+    partitions: buildPartitionTable(cluster, answering, by, cluster.hooks.hiddenTopics),
     complete:
       cluster.hooks.hiddenTopics.length === 0
         ? known(true, by)
@@ -205,9 +215,14 @@ const connectToController = (cluster: SimCluster, controllers: readonly string[]
 }
 
 const readControllerMetadata = (cluster: SimCluster, controllers: readonly string[]): ControllerMetadata => {
-  const { address: by } = connectToController(cluster, controllers)
+  const answering = connectToController(cluster, controllers)
+  const { address: by } = answering
   if (cluster.ensemble.emptied) return { partitions: PartitionTable.of([], []), registered: [], by }
-  return { partitions: buildPartitionTable(cluster, `the log of controller ${by}`), registered: cluster.announced, by }
+  return {
+    partitions: buildPartitionTable(cluster, answering, `the log of controller ${by}`),
+    registered: cluster.announced,
+    by,
+  }
 }
 
 /**
@@ -301,6 +316,17 @@ const describeConfigs = async (
   )
 }
 
+/** Answers for the unclean election setting only: the simulated nodes differ in no other. */
+const describeTopicOnNode = (cluster: SimCluster, endpoint: string, name: string): ConfigValues => {
+  const broker = cluster.brokers.find((node) => getAdvertisedAddress(node) === endpoint && cluster.isUp(node.id))
+  const controllers = cluster.mode === 'kraft' ? cluster.ensemble.nodes : []
+  const node = broker ?? controllers.find((each) => each.address === endpoint && isActiveInQuorum(each))
+  if (node === undefined) throw new KdrError(`connect ECONNREFUSED ${endpoint}`, { code: 'broker-refused' })
+  const topic = cluster.topics.get(name)
+  if (topic === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot describe ${name}`)
+  return new Map([[UNCLEAN_ELECTION_KEY, String(isUncleanAllowed(cluster, topic, node))]])
+}
+
 const findConfigs = (cluster: SimCluster, type: string, name: string) =>
   type === 'topic' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name)
 
@@ -386,6 +412,8 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     callBroker('kafka.configs', signal, () =>
       requestEach(names, (name) => describeConfigs(cluster, type, name, keys, signal)),
     ),
+  topicConfigsOnNode: (endpoint, topic, _keys, signal) =>
+    call('kafka.topicConfigsOnNode', signal, () => describeTopicOnNode(cluster, endpoint, topic), 0),
   producers: (partitions, signal) =>
     call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
   transactions: (signal) =>
@@ -517,7 +545,11 @@ export const createSimKafkaWriter = ({ cluster, call, callController, record }: 
       const configs = findConfigs(cluster, resource.type, resource.name)
       if (configs === undefined)
         throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
+      const minIsr = configs.get(MIN_ISR_KEY)
       applyConfigChanges(configs, changes)
+      // Kafka records a topic's setting only if its value changes, and a default for the brokers in any case.
+      if (resource.type === 'broker' && MIN_ISR_KEY in changes) clearSimElr(cluster.topics.values())
+      else if (configs.get(MIN_ISR_KEY) !== minIsr) clearSimElr(compact([cluster.topics.get(resource.name)]))
       // A broker restarts its log cleaner when one of the cleaner's settings changes.
       if ('log.cleaner.backoff.ms' in changes) cluster.broker(Number(resource.name))?.log.push(CLEANER_STARTED_LOG)
       record('alter-configs', resource.name)

@@ -127,7 +127,7 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   addresses: [node.address],
   volumes: applyFreeSpace(cluster, node, listSimVolumes(cluster, life, node)),
   configured: cluster.hooks.showsFiles
-    ? known(cluster.hooks.files, SIM_PLATFORM_SOURCE)
+    ? known({ ...cluster.hooks.files, ...cluster.hooks.nodeFiles[node.name] }, SIM_PLATFORM_SOURCE)
     : unknown('its image keeps it', SIM_PLATFORM_SOURCE),
   ...(isZooKeeperBroker(cluster, node) ? { zookeeperConnect: formatZooKeeperConnect(cluster) } : {}),
   owner: known(null, SIM_PLATFORM_SOURCE),

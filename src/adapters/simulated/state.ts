@@ -431,8 +431,10 @@ export const createSimHooks = () => ({
   pingIsLost: (): boolean => false,
   /** Whether the platform lets kdr read the nodes' configuration files. */
   showsFiles: true,
-  /** The settings in every broker's configuration file. */
+  /** The settings in every node's configuration file. */
   files: {} as Readonly<Record<string, string>>,
+  /** Further settings in the files of single nodes, by the name of the node. */
+  nodeFiles: {} as Readonly<Record<string, Readonly<Record<string, string>>>>,
   hasFailedDir: (_broker: number): boolean => false,
   /** Returns whether kdr is unable to read this broker's disk. */
   hidesDisk: (_broker: number): boolean => false,

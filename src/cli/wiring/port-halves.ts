@@ -60,6 +60,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'partialMetadata',
     'logDirs',
     'configs',
+    'topicConfigsOnNode',
     'reassigning',
     'quorum',
     'metadataOffset',

@@ -87,6 +87,21 @@ export const readEffectiveConfigs = async (
   return new Map(answers.flat())
 }
 
+/** Returns the values of `keys` that one broker or controller uses for a topic. Throws if it does not tell. */
+export const readTopicConfigsOnNode = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  topic: string,
+  keys: readonly string[],
+  signal: AbortSignal,
+): Promise<ConfigValues> => {
+  const request = { type: 'topic' as const, names: [topic], keys }
+  const [answer] = await cluster.request(endpoint, 'defaults', DescribeConfigs, request, signal)
+  if (answer?.error !== 0)
+    throw kafkaResponseError(`DescribeConfigs of ${topic} at ${endpoint}`, answer?.error ?? -1, answer?.message)
+  return answer.values
+}
+
 /** Reads the overrides of one broker, or the defaults for all brokers if `broker` is null. */
 const readBrokerOverrides = (
   cluster: ClusterClient,

@@ -3,7 +3,14 @@
 import { omitUndefined } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
-import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
+import {
+  MIN_ISR_KEY,
+  NODE_DEFAULT_KEYS,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+  UNCLEAN_ELECTION_KEY,
+} from '../../../model/partitions.ts'
 import { createSerialQueue } from '../../../ports/async.ts'
 import type { ControllerMetadata } from '../../../ports/kafka.ts'
 import { MIB } from '../../../units.ts'
@@ -13,14 +20,7 @@ import { decodeLogBatches } from '../data/records.ts'
 import { DescribeQuorum, FetchMetadataLog, FetchSnapshot, type RaftSnapshotId } from '../messages/quorum.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 import { noQuorumLeaderError } from './controller.ts'
-import {
-  CLEANUP_POLICY_CONFIG,
-  MIN_ISR_CONFIG,
-  readTopicPolicies,
-  TIERING_CONFIG,
-  type TopicPolicies,
-  UNCLEAN_ELECTION_CONFIG,
-} from './metadata.ts'
+import { CLEANUP_POLICY_CONFIG, readTopicPolicies, TIERING_CONFIG, type TopicPolicies } from './metadata.ts'
 import { MetadataImage, parseMetadataRecord } from './metadata-image.ts'
 
 const MAX_FETCH_BYTES = 8 * MIB
@@ -195,8 +195,9 @@ const fillPoliciesFromLog = (policy: TopicPolicies, image: MetadataImage, topic:
   }
   return {
     ...omitUndefined({ minIsrCapped: policy.minIsrCapped }),
-    minIsr: orElse(policy.minIsr, MIN_ISR_CONFIG, Number),
-    uncleanElection: orElse(policy.uncleanElection, UNCLEAN_ELECTION_CONFIG, (value) => value === 'true'),
+    leftToNodes: policy.leftToNodes ?? NODE_DEFAULT_KEYS.filter((key) => image.setting(topic, key) === null),
+    minIsr: orElse(policy.minIsr, MIN_ISR_KEY, Number),
+    uncleanElection: orElse(policy.uncleanElection, UNCLEAN_ELECTION_KEY, (value) => value === 'true'),
     cleanupPolicy: orElse(policy.cleanupPolicy, CLEANUP_POLICY_CONFIG, String),
     isTiered: policy.isTiered ?? image.setting(topic, TIERING_CONFIG)?.trim().toLowerCase() === 'true',
   }

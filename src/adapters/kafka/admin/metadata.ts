@@ -7,7 +7,14 @@ import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
 import { toMissingSetting } from '../../../model/capabilities.ts'
 import { LOAD_MARKER_KEYS, showsLoadMarker } from '../../../model/contents.ts'
 import { type Known, known, unknown, unknownBecause } from '../../../model/known.ts'
-import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
+import {
+  MIN_ISR_KEY,
+  NODE_DEFAULT_KEYS,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+  UNCLEAN_ELECTION_KEY,
+} from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
 import type { TopicListing } from '../../../ports/kafka-backup.ts'
 import {
@@ -18,7 +25,7 @@ import {
   type SourcedMetadata,
 } from '../connection/cluster.ts'
 import { readOrUnknown } from '../connection/failures.ts'
-import { DescribeConfigs, type EffectiveConfigsResult } from '../messages/configs.ts'
+import { DescribeConfigs, DescribeTopicPolicies, type TopicPoliciesResult } from '../messages/configs.ts'
 import {
   DescribeTopicPartitions,
   type ElrPartition,
@@ -187,13 +194,11 @@ const proveNoTopicHidden = (
 // The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the
 // proof that no topic is hidden.
 
-export const MIN_ISR_CONFIG = 'min.insync.replicas'
-export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
 export const CLEANUP_POLICY_CONFIG = 'cleanup.policy'
 export const TIERING_CONFIG = 'remote.storage.enable'
 const POLICY_KEYS = unique([
-  MIN_ISR_CONFIG,
-  UNCLEAN_ELECTION_CONFIG,
+  MIN_ISR_KEY,
+  UNCLEAN_ELECTION_KEY,
   CLEANUP_POLICY_CONFIG,
   TIERING_CONFIG,
   ...LOAD_MARKER_KEYS,
@@ -216,22 +221,23 @@ const unknownPolicies = (why: string, source: string): TopicPolicies => ({
   cleanupPolicy: unknown(why, source),
 })
 
-const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCapped: boolean): TopicPolicies => {
+const parsePolicies = (answer: TopicPoliciesResult, source: string, minIsrCapped: boolean): TopicPolicies => {
   if (answer.error !== 0) return unknownPolicies(formatKafkaError(answer.error, answer.message), source)
-  const minIsr = Number(answer.values.get(MIN_ISR_CONFIG) ?? Number.NaN)
-  const unclean = answer.values.get(UNCLEAN_ELECTION_CONFIG)
+  const minIsr = Number(answer.values.get(MIN_ISR_KEY) ?? Number.NaN)
+  const unclean = answer.values.get(UNCLEAN_ELECTION_KEY)
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
   const tiering = answer.values.get(TIERING_CONFIG)
   return {
     minIsrCapped,
+    leftToNodes: NODE_DEFAULT_KEYS.filter((key) => !answer.shared.includes(key)),
     ...(tiering != null && { isTiered: tiering === 'true' }),
     // A restore marks a topic in its settings for as long as it loads records into it.
     ...(showsLoadMarker(answer.values) && { isLoading: true }),
-    minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : toMissingSetting(MIN_ISR_CONFIG, source),
+    minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : toMissingSetting(MIN_ISR_KEY, source),
     uncleanElection:
       unclean === 'true' || unclean === 'false'
         ? known(unclean === 'true', source)
-        : toMissingSetting(UNCLEAN_ELECTION_CONFIG, source),
+        : toMissingSetting(UNCLEAN_ELECTION_KEY, source),
     cleanupPolicy: cleanup ? known(cleanup, source) : toMissingSetting(CLEANUP_POLICY_CONFIG, source),
   }
 }
@@ -269,7 +275,7 @@ export const readTopicPolicies = async (
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
         const request = { type: 'topic' as const, names, keys: POLICY_KEYS }
-        const answers = await cluster.request(endpoint, lane, DescribeConfigs, request, signal)
+        const answers = await cluster.request(endpoint, lane, DescribeTopicPolicies, request, signal)
         for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, minIsrCapped))
       }
     }

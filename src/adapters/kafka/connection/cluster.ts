@@ -76,7 +76,7 @@ export const findLeaderRoutes = (
  * each kind of request that may have to wait (for the controller, ZooKeeper, a disk, a group coordinator or records)
  * has its own lane.
  */
-export type RequestLane = 'read' | 'configs' | 'controller' | 'disk' | 'groups' | 'fetch' | 'write'
+export type RequestLane = 'read' | 'configs' | 'defaults' | 'controller' | 'disk' | 'groups' | 'fetch' | 'write'
 
 /**
  * Pings use this lane: on `read` they would wait for the Metadata of all topics, which takes seconds in a large

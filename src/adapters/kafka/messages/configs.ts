@@ -43,12 +43,18 @@ const getOverrideSource = (type: number, name: string): number => {
 const readConfigEntries = (
   reader: WireReader,
   includesSource: (source: number) => boolean,
+  onEntry?: (key: string, source: number) => void,
 ): ReadonlyMap<string, string | null> => {
   const settings = new Map<string, string | null>()
   reader.array((each) => {
     const [keyPosition, valuePosition] = [each.skipString(), each.skipString()]
     each.bool() // read-only
-    if (includesSource(each.i8())) settings.set(each.stringAt(keyPosition) ?? '', each.stringAt(valuePosition))
+    const source = each.i8()
+    if (includesSource(source)) {
+      const key = each.stringAt(keyPosition) ?? ''
+      settings.set(key, each.stringAt(valuePosition))
+      onEntry?.(key, source)
+    }
     each.bool() // sensitive
     each.array((synonym) => {
       synonym.skipString()
@@ -97,7 +103,16 @@ const defineDescribeConfigs = <T>(readSettings: (reader: WireReader, type: numbe
 
 /** Effective values of `keys` for each resource. */
 export const DescribeConfigs = defineDescribeConfigs((reader) => ({ values: readConfigEntries(reader, () => true) }))
-export type EffectiveConfigsResult = ResponseOf<typeof DescribeConfigs>[number]
+
+/** Also lists the keys that are the same on every node, because the topic or a dynamic default sets them. */
+export const DescribeTopicPolicies = defineDescribeConfigs((reader) => {
+  const shared: string[] = []
+  const noteSource = (key: string, source: number): void => {
+    if (source === DYNAMIC_TOPIC_CONFIG || source === DYNAMIC_DEFAULT_BROKER_CONFIG) shared.push(key)
+  }
+  return { values: readConfigEntries(reader, () => true, noteSource), shared }
+})
+export type TopicPoliciesResult = ResponseOf<typeof DescribeTopicPolicies>[number]
 
 /**
  * Describes only the values that were set on the resource itself at run time. Brokers answer with every key, and the

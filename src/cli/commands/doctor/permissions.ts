@@ -55,6 +55,7 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
     ['DESCRIBE_CONFIGS', 'topics'],
     ['DESCRIBE_CONFIGS', 'cluster'],
   ],
+  topicConfigsOnNode: [['DESCRIBE_CONFIGS', 'topics']],
   // These permissions are optional: a recovery reports that one is missing, and goes on.
   producers: [],
   transactions: [],

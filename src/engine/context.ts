@@ -308,6 +308,8 @@ export class RunContext {
   readonly opened: Opening[]
   /** The findings of every finished step, by step key. */
   readonly findings: Map<string, StepFindings>
+  /** Why the nodes that this run has started are not back, by the target of their wait. */
+  readonly failedStarts = new Map<string, string>()
   /** The values of the decisions so far, by step key. */
   readonly decided = new Map<string, unknown>()
   /** The aspects that steps have explicitly requested in their surveys while they resolved their targets. */

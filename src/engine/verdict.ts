@@ -213,8 +213,13 @@ const toHalt = (context: RunContext, error: unknown): RunHalt => {
   if (!(error instanceof KdrError)) return new RunHalt(errorMessage(error), 'failed', 'failed')
   const halt = (outcome: RunHalt['outcome'], exit: RunHalt['exit']) =>
     new RunHalt(spellCommands(error.text, context.deps.selection), outcome, exit, error.hint)
-  if (error.code === 'approval-missing')
-    return context.changed ? halt('stopped', 'stopped') : halt('refused', 'approvalMissing')
+  if (error.code === 'approval-missing' && !context.changed) return halt('refused', 'approvalMissing')
+  if (error.code === 'approval-missing') {
+    // The step that would report a failed start comes after the question.
+    const failedStarts = [...context.failedStarts.values()].map((detail) => `A start has failed: ${detail}`)
+    const why = [spellCommands(error.text, context.deps.selection), ...failedStarts].join('. ')
+    return new RunHalt(why, 'stopped', 'stopped', error.hint)
+  }
   if (error.code !== 'journal-failed' && error.code !== 'lock-lost') return halt('failed', error.exit)
   // kdr can journal nothing more. If a change has begun and has no result, the outcome is therefore unknown.
   if (context.open.size > 0) return halt('unknown', 'unknown')

@@ -292,6 +292,8 @@ export const settleStep = async (
     followUps: spellCommands(step.followUps?.(target), deps.selection),
   })
   context.findings.set(key, findings)
+  if (step.waitsFor === 'rejoin' && result.warning) context.failedStarts.set(JSON.stringify(target), result.detail)
+  else if (step.waitsFor === 'rejoin') context.failedStarts.delete(JSON.stringify(target))
 
   const opened = step.opens?.(target)
   const at = formatInstant(clock.now())

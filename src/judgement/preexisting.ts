@@ -5,10 +5,10 @@
 import { compact, sumBy } from '../collections.ts'
 import { nameBrokers } from '../model/broker-names.ts'
 import { valueOrSafeChoice } from '../model/known.ts'
-import { listElectableReplicas, type PartitionRow } from '../model/partitions.ts'
+import { hasNoElectableReplica, listElectableReplicas, type PartitionRow } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
 import { plural } from '../units.ts'
-import { getBrokerStatus, listFailedLogDirs } from './brokers/status.ts'
+import { getBrokerStatus, isBrokerUp, listFailedLogDirs } from './brokers/status.ts'
 import { sortIds } from './findings.ts'
 import { isMisadvertised, listOutOfSync } from './survey-views.ts'
 
@@ -64,7 +64,9 @@ const groupUnderReplicated = (
   for (const row of valueOrSafeChoice(survey.partitions, null)?.rows() ?? []) {
     const brokers = listOutOfSync(row).filter((id) => !catchingUpBrokers.includes(id))
     // If a broker that this run brings back could lead the partition, the missing leader is the run's job to repair.
-    const leaderless = row.leader < 0 && waitsForOtherBrokers(row, recoveredBrokers)
+    // So it is if all replicas will run, because the run can then elect one by their logs.
+    const willAllRun = () => row.replicas.every((id) => recoveredBrokers.includes(id) || isBrokerUp(survey, id))
+    const leaderless = waitsForOtherBrokers(row, recoveredBrokers) && !(hasNoElectableReplica(row) && willAllRun())
     if (brokers.length === 0 && !leaderless) continue
     const key = `${sortIds(brokers).join(',')} ${leaderless}`
     const group = groups.get(key) ?? { brokers, leaderless, partitions: {} }

@@ -236,7 +236,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   'lift-throttle': { done: (ledger) => ledger.remove('throttles', 'all') },
   'disable-unclean': { begun: addTopics('unclean-election-off') },
   'elect-unclean': { begun: (ledger, election: Election) => reorderReplicas(ledger, [election]) },
-  ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer'], {
+  ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer', 'elect-by-logs', 'elect-by-logs-with-loss'], {
     begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicas(ledger, elections),
   }),
   ...forTasks(['restore-order', 'abandon-restore-replicas'], {

@@ -1,7 +1,7 @@
 // The diagnosis rule for a cluster whose brokers are all up, but whose clients are at risk. `RISK_CHECKS` lists the
 // problems that it looks for, in order: tiered logs without leader epochs, an advertised address that does not answer,
-// a failed log directory, partitions that refuse writes or lag, hanging transactions, and a Kubernetes operator that
-// does not run or that kdr has left paused.
+// a failed log directory, partitions that have no leader, refuse writes or lag, hanging transactions, and a Kubernetes
+// operator that does not run or that kdr has left paused.
 
 import { unique } from '../../collections.ts'
 import { advise, asNext, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
@@ -31,6 +31,7 @@ import { findCommonBroker, listStalledFollowers, nameStalledFollower } from '../
 import { describeFindings, explainLaggingReplicas, isHopeless, type ReplicaStall } from '../plans/stalled-replicas.ts'
 import { isMisadvertised, listOutOfSync, listTopicNames } from '../survey-views.ts'
 import { describeHangingTransactions, listHangingTransactions, listProvenHanging } from './hanging-transactions.ts'
+import { describeUnelectedPartitions, listUnelectedPartitions } from './leaderless.ts'
 import {
   type DiagnosisTableRule,
   nameDiagnosedBroker,
@@ -297,6 +298,19 @@ const explainUnderReplicated = (survey: Survey, match: RuleResult): RuleResult =
   }
 }
 
+const checkUnelected = (survey: Survey): RuleResult => {
+  // The next check reports unread partitions.
+  const rows = hasFacts(survey, 'partitions') ? listUnelectedPartitions(survey) : []
+  if (rows.length === 0) return RULE_NOT_APPLICABLE
+  const because = `${describeUnelectedPartitions(rows)}${describeConsequences(rows)}`
+  return {
+    ...ruleMatches(AT_RISK, because, survey.partitions.by),
+    scenario: 'partitions',
+    blocksServices: true,
+    doNot: [NO_UNCLEAN_ELECTION, NO_USELESS_RESTART],
+  }
+}
+
 /** Finds partitions that have lagging replicas or no leader. */
 const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
@@ -396,6 +410,7 @@ const RISK_CHECKS = [
   checkAdvertisedAddresses,
   checkFailedLogDirs,
   checkDenyingLeaders,
+  checkUnelected,
   checkTooFewReplicas,
   checkUnderReplicated,
   checkHangingTransactions,

@@ -10,13 +10,16 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { listAllBrokerIds, listNodesWithRole, listUnmatchedBrokerNodes, type SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, type GuardId, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownTrue } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import type { ClusterNode, NodeRole } from '../../model/node.ts'
 import {
+  ELR_ERASURE_WARNING,
   formatPartition,
   getEffectiveMinIsr,
+  hasNoElectableReplica,
   listElectableReplicas,
   type PartitionRow,
   type PartitionTable,
+  UNCLEAN_ELECTION_KEY,
 } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import {
@@ -77,7 +80,7 @@ const checkOtherBrokersUp = (now: BrokerSurvey, table: PartitionTable, target: B
  * min.insync.replicas, and at least one replica to lead. Strimzi's KafkaAvailability counts in the same way.
  */
 const getRequiredIsr = (table: PartitionTable, row: PartitionRow): number | null => {
-  const minIsr = getEffectiveMinIsr(table, row)
+  const minIsr = getEffectiveMinIsr(table, row, 'highest')
   return minIsr.known ? Math.max(minIsr.value, 1) : null
 }
 
@@ -152,7 +155,7 @@ const adviseOnFailedLogDirs = (
   return (
     `${blocked}. Give these partitions another replica on a healthy broker, or lower min.insync.replicas of ` +
     `${joinTruncated(unique(belowMinIsr.map(({ topic }) => topic)))} to ${smallestIsr} until their replicas are back. ` +
-    'Then run this again'
+    `${ELR_ERASURE_WARNING}. Then run this again`
   )
 }
 
@@ -186,7 +189,7 @@ const checkMinIsr = (
   const detail = `${formatPartition(example)}: ISR [${isr.join(',')}], min ISR ${minIsr}`
   const instead = belowMinIsr.some((row) => row.replicas.some((id) => !row.isr.includes(id) || absent.includes(id)))
     ? 'wait until their replicas are in sync again, then run this again'
-    : 'give these partitions another replica, or lower their min.insync.replicas for now'
+    : `give these partitions another replica, or lower their min.insync.replicas for now. ${ELR_ERASURE_WARNING}`
 
   return buildRefusal(
     MIN_ISR_GUARD,
@@ -356,17 +359,29 @@ const STALE_LEADER_RISK =
 const isOnlyBroker = (now: BrokerSurvey, broker: number): boolean =>
   now.brokers.value.length === 1 && now.brokers.value[0]?.id === broker && listUnmatchedBrokerNodes(now).length === 0
 
-const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
+/** The role of the nodes that decide on an unclean election. With ZooKeeper, any broker may be the controller. */
+export const getElectingRole = (now: SurveyWith<'members'>): NodeRole =>
+  listNodesWithRole(now, 'controller').length > 0 ? 'controller' : 'broker'
+
+/** Lists the nodes of that role whose configuration switches unclean election on. */
+export const listUncleanInConfig = (now: SurveyWith<'members'>): readonly ClusterNode[] =>
+  listNodesWithRole(now, getElectingRole(now)).filter(
+    ({ configured }) => configured?.known && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true',
+  )
+
+/** Says why Kafka would not elect the broker for these partitions without an unclean election. */
+const explainNotElectable = (rows: readonly PartitionRow[], broker: number): string =>
+  rows.every(hasNoElectableReplica)
+    ? 'Kafka has erased their eligible leader replicas'
+    : `broker ${broker} is not in their last known ISR`
 
 /**
  * Checks the start of a quorum node while there is no quorum. kdr then cannot know which replicas are in sync, but the
- * node has to start to bring the quorum back. So this refuses only if a broker's own configuration file switches
- * unclean election on. Kafka's default is off.
+ * node has to start to bring the quorum back. So this refuses only if the configuration of a node that elects
+ * leaders switches unclean election on. Kafka's default is off.
  */
 const checkUncleanInConfig = (now: BrokerSurvey, broker: number): GuardRefusal | null => {
-  const isEnabled = ({ configured }: ClusterNode) =>
-    configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true'
-  const enabled = listNodesWithRole(now, 'broker').filter(isEnabled)
+  const enabled = listUncleanInConfig(now)
   if (enabled.length === 0) return null
   const because =
     `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinTruncatedNames(enabled)}, ` +
@@ -382,8 +397,11 @@ export const hasQuorumRole = ({ coordination }: Survey, node: ClusterNode | unde
   node.roles.includes(coordination.value.kind === 'kraft' ? 'controller' : 'zookeeper')
 
 /** Advises how to exclude an unclean election. `electable` are the brokers that could lead without one. */
-const adviseUncleanOff = (electable: readonly number[]): string => {
-  const check = `make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
+const adviseUncleanOff = (now: BrokerSurvey, electable: readonly number[]): string => {
+  const isAnyBrokerUp = listAllBrokerIds(now).some((id) => isBrokerUp(now, id))
+  const check = isAnyBrokerUp
+    ? `set ${UNCLEAN_ELECTION_KEY}=false on these topics, then run this again`
+    : `make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every ${getElectingRole(now)}`
   return electable.length === 0 ? check : `start ${nameBrokers(electable)} first; or ${check}`
 }
 
@@ -408,10 +426,12 @@ const checkUncleanKnown = (now: BrokerSurvey, { broker }: BrokerTarget): GuardRe
   if (unsure.length === 0) return null
 
   const partitions = unsure.map(formatPartition)
+  const setting = table.topic(unsure[0]?.topic ?? '')?.uncleanElection
+  const unreadNodes = setting?.known === false && setting.code === 'node-unread' ? ` (${setting.why})` : ''
   const because =
-    `these partitions have no leader, broker ${broker} is not in their last known ISR, ` +
-    `and kdr cannot tell whether unclean election is on: ${STALE_LEADER_RISK}`
-  const instead = adviseUncleanOff(unique(unsure.flatMap((row) => listElectableReplicas(row) ?? [])))
+    `these partitions have no leader, ${explainNotElectable(unsure, broker)}, ` +
+    `and kdr cannot tell whether unclean election is on${unreadNodes}: ${STALE_LEADER_RISK}`
+  const instead = adviseUncleanOff(now, unique(unsure.flatMap((row) => listElectableReplicas(row) ?? [])))
   return buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData: true })
 }
 
@@ -499,7 +519,7 @@ const checkStaleReplica = (
   const stale = rows.filter((row) => couldElectStale(table, row, target.broker))
   if (stale.length === 0) return null
   const because =
-    `these partitions have no leader, broker ${target.broker} is not in their last known ISR, ` +
+    `these partitions have no leader, ${explainNotElectable(stale, target.broker)}, ` +
     'and unclean election is not off: the broker would lead although it lacks records'
 
   // The refusal may be temporary if the ISR or the setting is unknown. A controller that has just started elects

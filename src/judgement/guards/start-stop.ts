@@ -13,9 +13,17 @@ import type { SurveyWith } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting, listNodesStartedWith } from '../../model/node.ts'
+import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinTruncatedNames, listNames } from '../findings.ts'
+import {
+  type BrokerTarget,
+  buildRefusal,
+  buildUnknownRefusal,
+  forceAsLoss,
+  joinTruncatedNames,
+  listNames,
+} from '../findings.ts'
 import {
   explainForgetfulQuorum,
   findClusterMismatch,
@@ -36,8 +44,10 @@ import {
   checkUncleanOff,
   defineBrokerGuard,
   getDiskFitness,
+  getElectingRole,
   hasQuorumRole,
   labelBroker,
+  listUncleanInConfig,
   minIsrGuard,
   noEmptyDiskLeaderGuard,
   uncleanKnownGuard,
@@ -220,16 +230,18 @@ const checkCombinedNodeStart = (now: SurveyWith<'members'>, { member }: QuorumGu
   const coStarted = listCoStartedPods(now, member)
   const voters = coStarted.filter((name) => hasQuorumRole(now, findNodeByName(now, name)))
   // A Kubernetes operator may start plain brokers together with the quorum node. Their ISRs cannot be known before
-  // the quorum is back, and that needs this start. So they may start if their configuration has unclean election off.
-  const isUnavoidable = ({ guard }: GuardRefusal) => guard === 'UNCLEAN' && isUncleanOffInConfig(now)
-  return [
-    check([member, ...voters]),
-    check(coStarted.filter((name) => !voters.includes(name))).filter((refusal) => !isUnavoidable(refusal)),
-  ]
+  // the quorum is back, and that needs this start. So they may start if the configuration has unclean election off.
+  // If that configuration is only unread, the operator may force the start.
+  const relax = (refusal: GuardRefusal): readonly GuardRefusal[] => {
+    if (refusal.guard !== 'UNCLEAN') return [refusal]
+    if (isUncleanOffInConfig(now)) return []
+    return [listUncleanInConfig(now).length > 0 ? refusal : { ...refusal, force: refusal.force ?? forceAsLoss([]) }]
+  }
+  return [check([member, ...voters]), check(coStarted.filter((name) => !voters.includes(name))).flatMap(relax)]
 }
 
-const isUncleanOffInConfig = ({ members }: Survey): boolean =>
-  isKnownAs(findCommonSetting(members, 'broker', 'unclean.leader.election.enable', 'false'), 'false')
+const isUncleanOffInConfig = (now: SurveyWith<'members'>): boolean =>
+  isKnownAs(findCommonSetting(now.members, getElectingRole(now), UNCLEAN_ELECTION_KEY, 'false'), 'false')
 
 /** Checks the other brokers that start when this broker's StatefulSet is scaled up. */
 const checkCoStartedBrokers = (now: SurveyWith<'members'>, target: BrokerTarget): Refusals => {

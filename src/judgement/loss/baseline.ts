@@ -12,6 +12,7 @@ import {
   compareLogEnds,
   findCommonEndOffset,
   getLastRecordEpoch,
+  listEmptiedCopies,
   type ReplicaComparison,
   type ReplicaCopy,
 } from './compare-replicas.ts'
@@ -124,7 +125,7 @@ export const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean
  * the brokers that Kafka may elect; if they are not known, all replicas count.
  */
 const didMachinesFail = ({ eligible, replicas, copies, unread }: ReplicaComparison): boolean => {
-  const inSync = (eligible ?? replicas).map((broker) => {
+  const inSync = (eligible?.length ? eligible : replicas).map((broker) => {
     const copy = copies.find((each) => each.broker === broker)
     return { hasFailed: copy ? hasRebooted(copy) : !unread.includes(broker), isDamaged: Boolean(copy?.damage) }
   })
@@ -134,7 +135,7 @@ const didMachinesFail = ({ eligible, replicas, copies, unread }: ReplicaComparis
 /** Lists the copies that show no sign of lost records. */
 const listSoundCopies = (compared: ReplicaComparison): readonly ReplicaCopy[] => {
   const { copies, eligible, behind } = compared
-  const recreated = listRecreatedCopies(compared)
+  const recreated = [...listRecreatedCopies(compared), ...listEmptiedCopies(compared)]
   return copies.filter(
     (copy) =>
       copy.damage === null &&
@@ -172,7 +173,10 @@ export const buildPartitionBaseline = (
     replicas.length > 1 && withoutSignOfLoss.every(({ broker }) => olderDisks.includes(broker)) ? [] : withoutSignOfLoss
   // A sound copy that Kafka may elect was in sync, and so has every acknowledged record. The damage to other copies
   // then hides nothing.
-  const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
+  const unsound = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
+  // Kafka erases the eligible replicas when min ISR changes. Its present value then says nothing about the records, so
+  // one damaged copy may hide as much as all of them.
+  const damaged = eligible?.length === 0 && unsound > 0 ? replicas.length : unsound
   const hasRecordsWithoutMark = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
   const logStarts = copies.flatMap(({ logStart }) => logStart ?? [])

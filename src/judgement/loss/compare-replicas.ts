@@ -15,9 +15,14 @@
 import { unique } from '../../collections.ts'
 import { buildMissingReplica, type ReplicaCopyFailure, type ReplicaOnDisk } from '../../model/disks.ts'
 import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
-import { isKnownAs, isKnownFalse, type Known, known, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownAs, type Known, known, valueOrSafeChoice } from '../../model/known.ts'
 import { findNextEpochStart } from '../../model/leader-epochs.ts'
-import { formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
+import {
+  formatPartition,
+  isUncleanOffWhereRead,
+  listElectableReplicas,
+  type PartitionRow,
+} from '../../model/partitions.ts'
 import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
@@ -293,7 +298,7 @@ export interface ReplicaComparison extends PartitionIdentity {
   readonly replicas: readonly number[]
   /** The leader epoch, or null if it is not known. */
   readonly leaderEpoch: number | null
-  /** The brokers that Kafka may elect, or null if they are not known. */
+  /** The brokers that Kafka may elect, or null if they are not known. Empty if Kafka has erased them. */
   readonly eligible: readonly number[] | null
   /** All replicas crashed: Kafka waits for the last leader, even if another eligible broker is back. */
   readonly crashed: boolean
@@ -349,8 +354,10 @@ interface ComparedPartition
     Pick<ReplicaComparison, 'replicas' | 'leaderEpoch' | 'eligible'> {
   /** The result of `findLastLeader`. */
   readonly lastLeader: number | null
-  /** Unclean election is known to be off, and was off when the run began. */
+  /** Unclean election is off as far as kdr has read, and was off when the run began. */
   readonly clean: boolean
+  /** kdr has read that setting on every node that acts on it. */
+  readonly isSettingRead: boolean
 }
 
 /**
@@ -360,10 +367,10 @@ interface ComparedPartition
  */
 const leavesElrAtStart = (
   now: Survey,
-  { lastLeader, clean }: ComparedPartition,
+  { lastLeader, clean, isSettingRead }: ComparedPartition,
   { broker, crashed }: ReplicaCopy,
 ): boolean => {
-  if (!crashed || !clean || lastLeader === null || lastLeader === broker) return false
+  if (!crashed || !clean || !isSettingRead || lastLeader === null || lastLeader === broker) return false
   return [broker, lastLeader].every((id) => {
     const node = findBrokerNode(now, id)
     return node !== undefined && isKnownAs(node.state, 'stopped')
@@ -391,7 +398,7 @@ const compareCopies = (
   // The high watermark checkpoint names partitions without their topic id. If a stale replica has no folder of this
   // topic, its line may be about an older topic of the same name, and is ignored.
   const checkpoints = copies
-    .filter((copy) => copy.missing !== true || mayBeElected(copy))
+    .filter((copy) => copy.missing !== true || mayBeElected(copy) || eligible?.length === 0)
     .map(({ highWatermark }) => highWatermark ?? 0)
   const committed = Math.max(0, ...checkpoints)
 
@@ -479,16 +486,28 @@ const compareCopies = (
   }
 }
 
+/**
+ * Lists the empty copies that may have had records, if Kafka no longer says which replicas were in sync. The file of a
+ * replica that has only fallen behind is older than the records of the others.
+ */
+export const listEmptiedCopies = ({ eligible, copies }: ReplicaComparison): readonly ReplicaCopy[] => {
+  const written = eligible?.length === 0 ? copies.filter(({ end }) => end > 0) : []
+  const isOlder = ({ modifiedAt }: ReplicaCopy) =>
+    modifiedAt !== undefined && written.some((other) => modifiedAt <= (other.modifiedAt ?? 0))
+  return written.length === 0 ? [] : copies.filter((copy) => copy.end === 0 && !isOlder(copy))
+}
+
 /** Compares the copies of one partition that the cluster's metadata lists. */
 export const compareReplicas = (now: Survey, facts: ReplicaFacts, row: PartitionRow): ReplicaComparison => {
   const topic = now.partitions.known ? now.partitions.value.topic(row.topic) : undefined
-  const clean = topic !== undefined && isKnownFalse(topic.uncleanElection) && !facts.uncleanTopics.has(row.topic)
+  const clean = topic !== undefined && isUncleanOffWhereRead(topic) && !facts.uncleanTopics.has(row.topic)
   return compareCopies(now, facts, {
     ...row,
     topicId: topic?.id ?? null,
     eligible: listEligible(row),
     lastLeader: findLastLeader(row),
     clean,
+    isSettingRead: topic?.uncleanElection.known === true,
   })
 }
 
@@ -510,7 +529,7 @@ const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly Repl
     ...(hasFacts(now, 'brokers') ? listAllBrokerIds(now) : (facts.starting ?? [])),
   ])
   const unread = brokers.filter((broker) => facts.disks.get(broker)?.known !== true)
-  const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false }
+  const unknowns = { leaderEpoch: null, eligible: null, lastLeader: null, clean: false, isSettingRead: false }
   const inferTopicId = buildTopicIdInference(facts.disks)
   // A disk that could not be read may have any partition, so its broker counts as a replica of each.
   return [...partitionsByName.values()].map(({ replicas, ...identity }) =>

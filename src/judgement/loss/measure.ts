@@ -12,9 +12,15 @@ import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../../model/facts.ts'
-import { isKnownFalse, valueOrSafeChoice } from '../../model/known.ts'
+import { valueOrSafeChoice } from '../../model/known.ts'
 import { addDoubt, buildLossFinding, type LossFinding } from '../../model/loss.ts'
-import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  isUncleanOffWhereRead,
+  type PartitionRow,
+  type PartitionTable,
+} from '../../model/partitions.ts'
 import { findBrokerNode, type Survey, type TieredLog } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
@@ -139,7 +145,7 @@ const addDiskDoubt = (
       doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before`,
     }
 
-  const minIsr = getEffectiveMinIsr(table, row)
+  const minIsr = getEffectiveMinIsr(table, row, 'lowest')
   // Failed machines need no doubt here, because `findDiskLoss` reports them.
   if (Math.max(...damagedCounts) < valueOrSafeChoice(minIsr, 1) || recorded.some(haveMachinesFailed)) return outcome
   return {
@@ -165,7 +171,7 @@ const listUncleanElectionTopics = (
   new Set([
     ...observed,
     ...topics.filter(({ unclean }) => unclean).map(({ name }) => name),
-    ...table.topics.filter(({ uncleanElection }) => !isKnownFalse(uncleanElection)).map(({ name }) => name),
+    ...table.topics.filter((topic) => !isUncleanOffWhereRead(topic)).map(({ name }) => name),
   ])
 
 /**

@@ -3,7 +3,7 @@
 import { groupBy, unique } from '../../collections.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { formatPartition, isUncleanOffWhereRead, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { findConnectionFailure, isBrokerUp, listHostedPartitions } from '../brokers/status.ts'
 import { getDiskFitness } from '../guards/partitions.ts'
@@ -37,6 +37,13 @@ const isEveryElectableWhole = (now: Survey, compared: ReplicaComparison): boolea
   )
 }
 
+/** Whether Kafka may elect a replica outside the ISR. A node's unread default matters only if there is such a replica. */
+const mayElectUncleanly = (now: PartitionSurvey, row: PartitionRow, { eligible }: ReplicaComparison): boolean => {
+  const topic = now.partitions.value.topic(row.topic)
+  const hasStaleReplica = row.replicas.some((id) => !eligible?.includes(id))
+  return !isUncleanOff(now, row) && (hasStaleReplica || topic === undefined || !isUncleanOffWhereRead(topic))
+}
+
 const listLiveBrokers = (now: PartitionSurvey): readonly number[] =>
   listAllBrokerIds(now).filter((id) => isBrokerUp(now, id))
 
@@ -45,7 +52,7 @@ const listOrderSensitive = (now: PartitionSurvey, facts: ReplicaFacts, broker: n
   listHostedPartitions(now.partitions.value, broker)
     .filter(({ leader }) => !live.includes(leader))
     .map((row) => ({ row, compared: compareReplicas(now, facts, row) }))
-    .filter(({ row, compared }) => !isUncleanOff(now, row) || !isEveryElectableWhole(now, compared))
+    .filter(({ row, compared }) => mayElectUncleanly(now, row, compared) || !isEveryElectableWhole(now, compared))
 
 /** Names the partitions for which it matters whether one of `brokers` is back before one of `others`. */
 export const listRacedPartitions = (

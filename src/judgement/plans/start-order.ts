@@ -10,6 +10,7 @@ import { parsePodOrdinal } from '../../model/node.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
+  hasNoElectableReplica,
   listElectableReplicas,
   type PartitionRow,
 } from '../../model/partitions.ts'
@@ -79,6 +80,7 @@ interface WaitingPartition {
   readonly lastKnownIsr: readonly number[]
   /** All its replicas crashed: Kafka elects the last leader, which may lack unflushed records. */
   readonly crashed: boolean
+  readonly hasNoElectable: boolean
   /** Unclean election is known to be off, so only a broker of the last known ISR may lead. */
   readonly clean: boolean
 }
@@ -168,6 +170,9 @@ const explainStart = (state: StartOrderState, broker: number): string => {
       .map(({ name }) => name),
   )
   const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !alreadySafe.has(name))
+  const unelectable = state.leaderless.filter((each) => each.hasNoElectable && each.replicas.includes(broker))
+  if (unlocked.length === 0 && unelectable.length > 0)
+    return `Kafka has no eligible leader replica for ${joinTruncatedNames(unelectable)}: kdr compares the logs afterwards`
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
 
   const crashed = unlocked.filter((each) => each.crashed)
@@ -270,6 +275,7 @@ export const planStartOrder = (
       replicas: row.replicas,
       lastKnownIsr: listElectableReplicas(row) ?? [],
       crashed: findCrashedLastLeader(row) !== null,
+      hasNoElectable: hasNoElectableReplica(row),
       clean: isUncleanOff(survey, row),
     }))
 

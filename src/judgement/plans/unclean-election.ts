@@ -2,18 +2,19 @@
 // unclean election would lose. kdr permits such an election only if every broker of the last known ISR has provably
 // lost its disk, or was given up by the operator with `--gone`.
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownAs, isKnownTrue } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, known } from '../../model/known.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
   getEffectiveMinIsr,
+  hasNoElectableReplica,
   listElectableReplicas,
   type PartitionRow,
   type PartitionTable,
 } from '../../model/partitions.ts'
 import { findBrokerById, findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { getBrokerStatus } from '../brokers/status.ts'
+import { getBrokerStatus, listFailedLogDirs } from '../brokers/status.ts'
 
 /** A range for a number of records. `atMost` is null if there is no upper limit. */
 export interface RecordCountRange {
@@ -21,7 +22,7 @@ export interface RecordCountRange {
   readonly atMost: number | null
 }
 
-interface ElectionCandidate {
+export interface ElectionCandidate {
   readonly broker: number
   /** The log end offset. Null in a dry run, in which the broker has not really started and so cannot be asked. */
   readonly end: number | null
@@ -51,8 +52,10 @@ export interface UncleanElection {
    * low, and then they have the most records.
    */
   readonly longer: readonly number[]
-  /** The last known ISR. All its brokers have lost their disks or were given up. */
+  /** The last known ISR. All its brokers have lost their disks or were given up. Empty if Kafka has erased it. */
   readonly record: readonly number[]
+  /** The candidate was the last leader, and has left the last known ISR only because it crashed (KIP-966). */
+  readonly wasLastLeader: boolean
   /** Records acknowledged with acks=all that the candidate may lack. */
   readonly acknowledged: RecordCountRange
   /** Other records that the candidate may lack: written with acks 0 or 1, or never acknowledged. */
@@ -136,7 +139,8 @@ const estimateAcknowledgedLoss = (
   hasLongestLog: boolean,
 ) => {
   const committed = before?.highWatermark ?? 0
-  const minIsr = getEffectiveMinIsr(table, row)
+  // If Kafka has erased the electable replicas, min ISR has changed, and may have been 1 before.
+  const minIsr = hasNoElectableReplica(row) ? known(1, 'Metadata') : getEffectiveMinIsr(table, row, 'lowest')
   const unreadable = row.replicas.length - countInformativeLogs(now, candidates)
   // That argument fails if the candidate lacks a record that was committed. Then min.insync.replicas was lower at some
   // time, or a replica has lost unflushed records.
@@ -152,6 +156,15 @@ export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): reado
     const registered = findBrokerById(now, id)?.registered
     return registered !== undefined && isKnownTrue(registered)
   })
+
+/** Whether kdr can ask every replica for its log: each broker is registered, and has no failed log directory. */
+export const areAllReplicasRunning = (now: Survey, row: PartitionRow): boolean =>
+  listLiveReplicas(now, row).length === row.replicas.length &&
+  row.replicas.every((id) => listFailedLogDirs(now, id).length === 0)
+
+/** Whether only an election by the logs gives the partition a leader, and kdr can make it now (leader-by-logs.ts). */
+export const awaitsElectionByLogs = (now: Survey, row: PartitionRow): boolean =>
+  hasNoElectableReplica(row) && areAllReplicasRunning(now, row)
 
 type LeaderlessFacts = {
   readonly now: Survey
@@ -192,6 +205,15 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   }
 
   const live = listLiveReplicas(now, row)
+  // No start can make Kafka elect a replica, so all that will come back start first, even those on empty disks.
+  const awaited = row.replicas.filter((id) => !live.includes(id) && !givenUp.includes(id))
+  if (lastKnownIsr.length === 0 && awaited.length > 0) {
+    const because =
+      `Kafka has erased its eligible leader replicas, and kdr compares the logs once ` +
+      `${describeMissingBrokers(now, awaited, givenUp)} is back or named with --gone`
+    return { can: 'wait', name, because }
+  }
+
   const firstLive = live[0]
   if (firstLive === undefined) return unelectable(`none of its replicas (${row.replicas.join(', ')}) is live`)
 
@@ -260,6 +282,7 @@ const planUncleanElection = (
     others,
     longer,
     record: lastKnownIsr,
+    wasLastLeader: row.isr.length === 0 && row.lastKnownElr?.join() === String(candidate.broker),
     acknowledged: estimateAcknowledgedLoss(facts, candidate, candidates, longer.length === 0),
     unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highestOffset - candidate.end), atMost: null },
   }
@@ -269,7 +292,7 @@ const planUncleanElection = (
 /**
  * Judges every partition without a leader. `before` gives the log end offsets from when the run began, and `givenUp`
  * are the brokers of `--gone`. The list is also empty if the partitions could not be read, so check `partitions.known`
- * first.
+ * first. Partitions that await an election by their logs are left to the wait for the replicas.
  */
 export const assessLeaderless = (
   now: Survey,
@@ -280,7 +303,7 @@ export const assessLeaderless = (
   const table = now.partitions.value
   const ends = now.logs.known ? now.logs.value : new Map<string, LogEndOffsets>()
   return [...table.rows()]
-    .filter(({ leader }) => leader < 0)
+    .filter((row) => row.leader < 0 && !awaitsElectionByLogs(now, row))
     .map((row) => {
       const name = formatPartition(row)
       return classifyLeaderless({ now, table, row, ends: ends.get(name), before: before(name), given: givenUp })

@@ -8,8 +8,10 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { isKnownTrue, type Known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import {
+  ELR_ERASURE_WARNING,
   getEffectiveMinIsr,
   isProbeTopic,
+  MIN_ISR_KEY,
   type PartitionRow,
   type PartitionTable,
   type TopicInfo,
@@ -158,8 +160,8 @@ const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSe
     const commands = names
       .slice(0, MAX_ITEMS_PER_COMMAND)
       .map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
-    if (names.length > 0)
-      return failReadiness(`${joinTruncated(names)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, commands)
+    const fix = `set ${key}=${value} of each topic${rest}${key === MIN_ISR_KEY ? `. ${ELR_ERASURE_WARNING}` : ''}`
+    if (names.length > 0) return failReadiness(`${joinTruncated(names)}: ${evidence}`, fix, commands)
 
     const unreadable = examined.find(({ bad }) => !bad.known)
     if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`)
@@ -171,10 +173,15 @@ const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSe
  * loss of a broker and have each record on two.
  */
 const buildMinIsrTest =
-  (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
-    const [row] = table.rowsOf(topic.name)
-    if (row === undefined || row.replicas.length < 3) return null
-    return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
+  (which: 'lowest' | 'highest', wrong: (minIsr: number, replicas: number) => boolean) =>
+  (topic: TopicInfo, table: PartitionTable) => {
+    const [first] = table.rowsOf(topic.name)
+    if (first === undefined || first.replicas.length < 3) return null
+    const judge = (row: PartitionRow) =>
+      mapKnown(getEffectiveMinIsr(table, row, which), (minIsr) => wrong(minIsr, row.replicas.length))
+    // If the brokers have different defaults, so may the partitions.
+    const rows = topic.minIsrByBroker === undefined ? [] : [...table.rowsOf(topic.name)]
+    return rows.map(judge).find(isKnownTrue) ?? judge(first)
   }
 
 /**
@@ -215,7 +222,7 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
     title: 'Copies of acknowledged records',
     severity: 'high',
     evaluate: buildTopicSettingCheck({
-      isWrong: buildMinIsrTest((minIsr) => minIsr < 2),
+      isWrong: buildMinIsrTest('lowest', (minIsr) => minIsr < 2),
       evidence:
         'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
       good: ' with three replicas or more: acknowledged records are on two brokers or more',
@@ -228,7 +235,7 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
     title: 'Writes while a broker is down',
     severity: 'high',
     evaluate: buildTopicSettingCheck({
-      isWrong: buildMinIsrTest((minIsr, replicas) => minIsr >= replicas),
+      isWrong: buildMinIsrTest('highest', (minIsr, replicas) => minIsr >= replicas),
       evidence: 'it needs every replica, so that writes stop when one broker restarts',
       good: ' with three replicas or more: writes continue while one broker is down',
       key: 'min.insync.replicas',

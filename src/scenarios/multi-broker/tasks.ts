@@ -83,7 +83,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
 
     planSafeStarts: decisions.safeStarts.step,
     startSafeBrokers: decisions.safeBrokers.each,
-    waitForIsr: waitForLiveReplicas(outage, 'await-replicas', priorProblems),
+    waitForIsr: waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks),
 
     findLeaderlessPartitions: leaderless.step,
     electUncleanLeaders: electUncleanLeaders(leaderless, decisions),
@@ -96,7 +96,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
       requirePartitionLeaders(leaderless, decisions, 'demand-led'),
       requireBrokersBack(outage, decisions.laterStarts),
     ],
-    waitForIsrAgain: waitForLiveReplicas(outage, 'await-rest', priorProblems),
+    waitForIsrAgain: waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
 
     moveReplicas: moveReplicasOfGoneBrokers(gone, decisions),
 

@@ -8,6 +8,7 @@ import {
   listHangingTransactions,
   listProvenHanging,
 } from '../../judgement/diagnosis/hanging-transactions.ts'
+import { describeUnelectedPartitions, listUnelectedPartitions } from '../../judgement/diagnosis/leaderless.ts'
 import {
   describeFindings,
   explainLaggingReplicas,
@@ -51,7 +52,9 @@ export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResol
     ...listDeadCleaners(now),
     ...listUncleanableReplicas(now),
   ]
+  const unelected = listUnelectedPartitions(now)
   const because = compact([
+    unelected.length > 0 && describeUnelectedPartitions(unelected),
     hanging.length > 0 && describeHangingTransactions(hanging),
     findings.length > 0 && describeFindings(findings),
     findings.length === 0 && lagging.length > 0 && `${plural(lagging.length, 'replica lags', 'replicas lag')}`,

@@ -232,7 +232,7 @@ export const wirePartitions = ({ thresholds, stability, ifNeeded }: RecoveryOpti
     findHangingTransactions: hanging.step,
     abortTransactions: abortHangingTransactions(hanging),
     restartCleaners: restartDeadCleaners(),
-    repairReplicas: repairStuckReplicas(priorProblems),
+    repairReplicas: repairStuckReplicas(priorProblems, disks),
     requireCleanersWork: requireCleanersWork(),
     ...watchNodes({ brokers: () => [], priorProblems }, verification),
   }

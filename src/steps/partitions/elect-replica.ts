@@ -9,7 +9,15 @@
 // "endangered" if a broker would lead it without all its records.
 
 import { compact, sumBy } from '../../collections.ts'
-import { act, forEach, type Guard, nothingUnless, type RunbookPart, type Step } from '../../engine/step.ts'
+import {
+  act,
+  forEach,
+  type Guard,
+  nothingUnless,
+  type RunbookPart,
+  type Step,
+  type StepResolution,
+} from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -320,13 +328,23 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
     : { target: { elections } }
 }
 
-const describeLoss = ({ name, lost }: ProtectiveElection): string =>
+const describeProtectiveLoss = ({ name, lost }: ProtectiveElection): string =>
   lost === null
     ? `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
     : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. ` +
       'If a folder was only moved, answer no and put it back'
 
-const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
+interface ElectionStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+  readonly resolve: (world: ReadWorld) => Promise<StepResolution<ProtectiveElectionsTarget>>
+  /** Says what one election loses. Omitted if the step loses no record. */
+  readonly describeLoss?: (election: ProtectiveElection) => string
+  readonly optional?: true
+}
+
+const summarizeElectionLoss = (
+  { elections }: ProtectiveElectionsTarget,
+  describeLoss: (election: ProtectiveElection) => string,
+) => ({
   headline: `Acknowledged records of ${joinTruncatedBy(elections, ({ name }) => name)} ${elections.some(({ lost }) => lost !== null) ? 'will' : 'may'} be lost.`,
   partitions: elections.map(({ name }) => name),
   statement: elections.map(describeLoss),
@@ -334,14 +352,12 @@ const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
 })
 
-/** Builds one of the three election steps. Each makes the elections that `chooseElectionStep` assigns to its id. */
-const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionStepId): Step =>
+/** Builds a step that elects the replicas that `resolve` has chosen. */
+export const buildElectionStep = ({ describeLoss, ...spec }: ElectionStepSpec): Step =>
   act<ProtectiveElectionsTarget>({
-    id,
-    title: ELECTION_TITLES[id],
+    ...spec,
     brief: true,
-    why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
-    effect: id === 'elect-furthest' ? 'lose-data' : 'change',
+    effect: describeLoss === undefined ? 'change' : 'lose-data',
     aspects: ['partitions'],
     budget: { expected: seconds(5), deadline: minutes(20) },
     guards: [
@@ -351,9 +367,7 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionS
         elections.filter(({ reordered }) => reordered !== null).map(({ name }) => name),
       ),
     ],
-    ...(id === 'elect-furthest' && { losses: summarizeElectionLoss }),
-    ...(id === 'elect-longer' && { optional: true }),
-    resolve: (world) => resolveElections(world, disks, broker, id),
+    ...(describeLoss && { losses: (target: ProtectiveElectionsTarget) => summarizeElectionLoss(target, describeLoss) }),
     preview: ({ elections }, commands) => ({
       sentence: `elect ${joinTruncatedBy(elections, ({ name, leader }) => `broker ${leader} for ${name}`, 3)}`,
       changes: [
@@ -381,6 +395,17 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionS
         ),
       }
     },
+  })
+
+/** Builds one of the three protective steps. Each makes the elections that `chooseElectionStep` assigns to its id. */
+const electFullestReplicas = (disks: ReplicaDisks, broker: number, id: ElectionStepId): Step =>
+  buildElectionStep({
+    id,
+    title: ELECTION_TITLES[id],
+    why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
+    ...(id === 'elect-furthest' && { describeLoss: describeProtectiveLoss }),
+    ...(id === 'elect-longer' && { optional: true }),
+    resolve: (world) => resolveElections(world, disks, broker, id),
   })
 
 /**

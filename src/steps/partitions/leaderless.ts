@@ -140,8 +140,23 @@ const describeUnelectable = (verdicts: readonly LeaderlessVerdict[]): readonly s
 const describeCandidateEnd = ({ candidate }: UncleanElection): string =>
   candidate.end === null ? 'its log end offset is read once it is back' : `log end offset ${candidate.end}`
 
+/** Says why Kafka elects no replica by itself. */
+const explainNoElection = ({ record, wasLastLeader, candidate }: UncleanElection): string => {
+  if (record.length === 0) return 'Kafka has erased its eligible leader replicas'
+  if (!wasLastLeader) return `all brokers of the last known ISR (${record.join(', ')}) lost their disks`
+  return (
+    `broker ${candidate.broker} was the last leader, but Kafka no longer trusts it after its crash; ` +
+    `the replicas that Kafka still trusts (${record.join(', ')}) lost their disks`
+  )
+}
+
+const describeCandidate = ({ record, wasLastLeader, candidate: { broker } }: UncleanElection): string => {
+  if (wasLastLeader) return `broker ${broker}, which led it until its crash,`
+  return record.length === 0 ? `broker ${broker}` : `broker ${broker}, which is not in the last known ISR,`
+}
+
 const describeUncleanElection = (election: UncleanElection): string =>
-  `${election.name}: all brokers of the last known ISR (${election.record.join(', ')}) lost their disks; ` +
+  `${election.name}: ${explainNoElection(election)}; ` +
   `broker ${election.candidate.broker} has the most records (${describeCandidateEnd(election)})`
 
 const REQUIRE_LEADER_TEXTS = {
@@ -331,10 +346,10 @@ const summarizeElectionLoss = ({ name, acknowledged: { atLeast, atMost } }: Uncl
 
 const describeElectionLoss = (election: UncleanElection): readonly string[] => {
   const { name, acknowledged, unacknowledged, candidate, record: lastKnownIsr, others, longer } = election
+  const lostDisks = lastKnownIsr.length === 0 ? 'lost disks' : `the lost disks of ${nameBrokers(lastKnownIsr)}`
   return compact([
     `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
-    acknowledged.atMost === null &&
-      `${name}: records that were only on the lost disks of ${nameBrokers(lastKnownIsr)} cannot be counted`,
+    acknowledged.atMost === null && `${name}: records that were only on ${lostDisks} cannot be counted`,
     others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
     `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
     describeCountingBasis(election),
@@ -352,12 +367,12 @@ const describeReordering = ({ reordered, assigned, others }: UncleanElection): s
 }
 
 const previewUncleanElection = (election: UncleanElection, commands: PlatformCommands) => {
-  const { name, candidate, others } = election
+  const { name, others } = election
   const followers = others.map(
     ({ broker, end }) => `broker ${broker} (log end offset ${end ?? 'not known'}) follows the new leader`,
   )
   return {
-    sentence: `elect broker ${candidate.broker}, which is not in the last known ISR, as leader of ${name}`,
+    sentence: `elect ${describeCandidate(election)} as leader of ${name}`,
     changes: compact([describeUncleanElection(election), ...followers, describeReordering(election)]),
     commands: formatElectionCommands(commands, [election]),
   }

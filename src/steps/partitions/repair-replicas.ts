@@ -34,7 +34,7 @@ import { explainUnread, hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import { MIN_ISR_GUARD } from '../../model/guards.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { CLEANER_BACKOFF } from '../../model/left-changes.ts'
-import { formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
+import { ELR_ERASURE_WARNING, formatPartition, getEffectiveMinIsr } from '../../model/partitions.ts'
 import { findBrokerNode, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -266,12 +266,13 @@ const keptCopiesGuard: Guard<RefetchTarget> = defineGuard({
       // Deleting replicas that are not in sync does not shrink the ISR.
       if (!brokers.some((id) => row.isr.includes(id))) continue
 
-      const minIsr = getEffectiveMinIsr(partitions.value, row)
+      const minIsr = getEffectiveMinIsr(partitions.value, row, 'highest')
       if (!minIsr.known)
         return buildUnknownRefusal(MIN_ISR_GUARD, `min.insync.replicas could not be read: ${minIsr.why}`, [name])
       if (kept.length < minIsr.value) {
         const because = `without ${nameBrokers(brokers)} the ISR would be below min.insync.replicas`
-        return buildRefusal(MIN_ISR_GUARD, because, [name], 'lower its min.insync.replicas for now, then resume')
+        const instead = `lower its min.insync.replicas for now, then resume. ${ELR_ERASURE_WARNING}`
+        return buildRefusal(MIN_ISR_GUARD, because, [name], instead)
       }
     }
     return null

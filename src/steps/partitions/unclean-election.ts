@@ -7,11 +7,10 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, type Known } from '../../model/known.ts'
+import { isUncleanOffWhereRead, UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { isProjected, projectUncleanOff, projectUnknownUncleanOff } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-
-const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /** The reason to give in a dry run, when the brokers may not answer yet. */
 const CHECKED_LATER = 'kdr checks this once a broker answers'
@@ -92,19 +91,17 @@ export const disableUncleanElection = (): Step =>
       if (!now.partitions.known)
         return { unknown: `kdr cannot tell whether unclean election is on: ${now.partitions.why}` }
 
-      const unreadable = now.partitions.value.topics
-        .filter(({ uncleanElection }) => !uncleanElection.known)
-        .map(({ name }) => name)
+      const unknown = now.partitions.value.topics.filter(({ uncleanElection }) => !uncleanElection.known)
+      const unreadable = unknown.filter((topic) => !isUncleanOffWhereRead(topic)).map(({ name }) => name)
       if (unreadable.length > 0 && isProjected(now)) return { nothing: CHECKED_LATER }
       if (unreadable.length > 0)
         return { unknown: `kdr cannot tell whether unclean election is on for ${joinTruncated(unreadable)}` }
+      if (unknown.length > 0) return { nothing: 'it is off wherever kdr could read it: the guards check each start' }
       return { nothing: `unclean election is off for all ${now.partitions.value.topics.length} topics` }
     },
     preview: ({ topics }, commands) => ({
       sentence: `set ${UNCLEAN_ELECTION_KEY}=false on ${topics.length} topics: ${joinTruncated(topics)}`,
-      changes: [
-        'unclean election stays off; to go back to the old setting, delete or change the override on each topic',
-      ],
+      changes: ['unclean election stays off; to allow it again, set it to true on each topic'],
       commands: topics
         .slice(0, 5)
         .map((topic) =>
@@ -164,10 +161,16 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
       commands: topics
         .slice(0, 5)
         .map((topic) =>
-          commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--delete-config', UNCLEAN_ELECTION_KEY]),
+          commands.kafka('kafka-configs', [
+            '--alter',
+            '--topic',
+            topic,
+            '--add-config',
+            `${UNCLEAN_ELECTION_KEY}=true`,
+          ]),
         ),
     }),
     summary: ({ topics }) =>
-      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: ` +
-      `kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
+      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to allow it again: ` +
+      `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=true`,
   })

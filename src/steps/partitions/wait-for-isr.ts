@@ -1,7 +1,8 @@
 // Waits until the replicas of recovered brokers are in sync and every partition has a leader. It works in rounds:
 // 1. Wait, and watch for replicas that make no progress.
 // 2. If a stalled replica has a known cause, end the wait and journal a repair plan.
-// 3. Repair the cause (lift a throttle, move leadership, or fetch the replica again), and begin the next round.
+// 3. Repair the cause (elect a leader, lift a throttle, move leadership, or fetch the replica again), and begin the next
+//    round.
 //
 // A "refetch" is the deletion of a replica, so that its broker fetches it again. A `fatalReason` in a step's progress
 // ends the wait with a failure.
@@ -41,6 +42,7 @@ import {
   type ReplicaStall,
   reportStalls,
 } from '../../judgement/plans/stalled-replicas.ts'
+import { areAllReplicasRunning, awaitsElectionByLogs } from '../../judgement/plans/unclean-election.ts'
 import {
   buildIsNoWorseThanBefore,
   NO_PREEXISTING_PROBLEMS,
@@ -48,18 +50,27 @@ import {
   waitsForOtherBrokers,
 } from '../../judgement/preexisting.ts'
 import { advise } from '../../model/advice.ts'
-import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
-import { formatPartition, listElectableReplicas, PartitionMap, type PartitionRow } from '../../model/partitions.ts'
+import {
+  formatPartition,
+  hasNoElectableReplica,
+  listElectableReplicas,
+  PartitionMap,
+  type PartitionRow,
+} from '../../model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectBrokerBack } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type FailedBroker, type FailedBrokerInputs, isBrokerRegistered } from '../brokers/failed-broker.ts'
+import { type FailedBroker, isBrokerRegistered } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
+import type { BrokerStartInputs } from '../brokers/stop.ts'
 import { getNodeState } from '../nodes.ts'
+import { electLeadersByLogs, type LeaderlessPartition } from './elect-by-logs.ts'
 import { fetchReplicasAgain, moveLeadersOffDamage } from './repair-replicas.ts'
+import type { ReplicaDisks } from './replica-disks.ts'
 import { liftLeftoverThrottle } from './throttle.ts'
 import { formatUnderReplicatedCommand } from './tool-commands.ts'
 
@@ -77,6 +88,7 @@ interface ReplicaWait {
   readonly waitsFor?: Step['waitsFor']
   /** The result of an earlier step that the wait depends on. A dry run shows the wait only if that result exists. */
   readonly needs: Decision<unknown>
+  readonly disks: ReplicaDisks
   readonly sentence: () => string
   readonly expect: (now: Survey) => Survey
   readonly check: (now: Survey) => StepProgress
@@ -89,9 +101,30 @@ interface ReplicaWait {
   readonly isSuspected: boolean
 }
 
+interface RepairRound extends ReplicaRepairPlan {
+  /** The partitions for which kdr elects a leader by their logs. */
+  readonly leaderless: readonly LeaderlessPartition[]
+}
+
 interface ReplicaWaitResult {
   readonly progress: StepProgress
-  readonly repairs: ReplicaRepairPlan | null
+  readonly repairs: RepairRound | null
+}
+
+/**
+ * Lists the partitions that need kdr's election, each in one round only. A broker that has just started is usually about
+ * to be elected by Kafka. So only a run for stuck partitions also takes those that have an electable replica.
+ */
+const planElections = (
+  now: SurveyWith<'partitions'>,
+  earlier: readonly RepairRound[],
+  isSuspected: boolean,
+): readonly LeaderlessPartition[] => {
+  const tried = new Set(earlier.flatMap(({ leaderless }) => leaderless.map(formatPartition)))
+  const needsElection = isSuspected ? areAllReplicasRunning : awaitsElectionByLogs
+  return listAllPartitions(now)
+    .filter((row) => row.leader < 0 && needsElection(now, row) && !tried.has(formatPartition(row)))
+    .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas }))
 }
 
 /**
@@ -112,7 +145,7 @@ const projectAllInSync = (now: Survey): Survey =>
  */
 const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
   const { isSuspected } = wait
-  const plans: Decision<ReplicaRepairPlan>[] = []
+  const plans: Decision<RepairRound>[] = []
   const buildRound = (round: number): readonly Step[] => {
     /** Returns the repair plans of the rounds before this one. */
     const earlierPlans = () => compact(plans.slice(0, round).map((each) => each.valueOrNull()))
@@ -134,8 +167,9 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       const stalls = progress.state === 'done' ? [] : detectStalls(now).filter(isAwaited)
       // A replica that the log cleaner has given up does not lag. kdr repairs it only in a run for stuck replicas.
       const repairable = isSuspected ? [...stalls, ...listUncleanableReplicas(now)] : stalls
-      const plan = planReplicaRepairs(now, repairable, earlierPlans())
-      const repairs = hasRepairs(plan) && round < MAX_REPAIR_ROUNDS ? plan : null
+      const leaderless = planElections(now, earlierPlans(), isSuspected)
+      const plan = { ...planReplicaRepairs(now, repairable, earlierPlans()), leaderless }
+      const repairs = (hasRepairs(plan) || leaderless.length > 0) && round < MAX_REPAIR_ROUNDS ? plan : null
       if (repairs === null || progress.state === 'done')
         return { progress: reportStalls(now, progress, stalls, isAwaited), repairs }
 
@@ -149,7 +183,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     let lastResult: ReplicaWaitResult | null = null
 
     /** Returns the repairs that ended the wait. If the wait ended unfinished, it plans them from a new survey. */
-    const findRepairs = async (world: ReadWorld): Promise<ReplicaRepairPlan | null> =>
+    const findRepairs = async (world: ReadWorld): Promise<RepairRound | null> =>
       lastResult === null || lastResult.progress.state === 'done'
         ? (lastResult?.repairs ?? null)
         : judge(await world.survey()).repairs
@@ -189,7 +223,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
       },
     })
 
-    const plan = decide<ReplicaRepairPlan>({
+    const plan = decide<RepairRound>({
       id: round === 0 ? wait.id.replace('await-', 'plan-repair-') : 'plan-repair',
       title: 'Plan the repair of replicas that are stuck',
       why: 'A replica that does not catch up has a cause: a throttle, a damaged copy, or a fetcher that has given up.',
@@ -199,15 +233,16 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
         return repairs === null ? { nothing: 'no replica is stuck' } : { target: repairs }
       },
       summary: describeRepairPlan,
-      // Journals of older releases do not have `postponed`, because those releases refetched all replicas in one round.
-      migrate: (journalled) => ({ postponed: 0, ...journalled }),
+      // Older releases refetched all replicas in one round, and elected no leader here.
+      migrate: (journalled) => ({ postponed: 0, leaderless: [], ...journalled }),
     })
     plans[round] = plan
     return [step, plan.step]
   }
 
   const rounds: ReturnType<ForEachPart['items']>[number][] = []
-  const buildRepairs = (plan: Decision<ReplicaRepairPlan>, round: number) => [
+  const buildRepairs = (plan: Decision<RepairRound>, round: number, leaderless?: readonly LeaderlessPartition[]) => [
+    ...(leaderless?.length === 0 ? [] : electLeadersByLogs(wait.disks, leaderless ?? [])),
     liftLeftoverThrottle(plan),
     moveLeadersOffDamage(plan),
     fetchReplicasAgain(plan),
@@ -219,7 +254,8 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     const plan = plans[rounds.length]
     if (plan !== undefined && plan.valueOrNull() !== null) {
       const round = rounds.length + 1
-      rounds.push({ key: `${wait.id}-${round}`, title: `repair ${round}`, parts: buildRepairs(plan, round) })
+      const parts = buildRepairs(plan, round, plan.value().leaderless)
+      rounds.push({ key: `${wait.id}-${round}`, title: `repair ${round}`, parts })
     }
     return rounds
   }
@@ -229,8 +265,9 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
   return [...buildRound(0), forEach({ id: `${wait.id}-repairs`, title, items: listRounds, sample })]
 }
 
-const describeRepairPlan = ({ throttled, moves, refetches }: ReplicaRepairPlan): string =>
+const describeRepairPlan = ({ leaderless, throttled, moves, refetches }: RepairRound): string =>
   compact([
+    leaderless.length > 0 && `compare the logs of ${joinTruncatedBy(leaderless, formatPartition)}, and elect a leader`,
     throttled.length > 0 && `lift the throttle of ${joinTruncated(throttled)}`,
     moves.length > 0 && `move the leadership of ${joinTruncatedBy(moves, formatPartition)} off its damaged copy`,
     refetches.length > 0 && `fetch a replica of ${joinTruncatedBy(refetches, formatPartition)} again`,
@@ -281,21 +318,27 @@ export const waitForLiveReplicas = (
   outage: Decision<BrokerOutage>,
   id: 'await-replicas' | 'await-rest',
   priorProblems: Decision<PreexistingProblems>,
+  disks: ReplicaDisks,
 ): readonly RunbookPart[] =>
   waitAndRepair({
     ...buildLiveReplicaWait(priorProblems),
     id,
     needs: outage,
+    disks,
     sentence: () => LIVE_REPLICAS_SENTENCE,
     isSuspected: false,
   })
 
 /** Returns the wait and the repairs for a cluster whose brokers serve, but whose replicas are stuck. */
-export const repairStuckReplicas = (priorProblems: Decision<PreexistingProblems>): readonly RunbookPart[] =>
+export const repairStuckReplicas = (
+  priorProblems: Decision<PreexistingProblems>,
+  disks: ReplicaDisks,
+): readonly RunbookPart[] =>
   waitAndRepair({
     ...buildLiveReplicaWait(priorProblems),
     id: 'await-stuck',
     needs: priorProblems,
+    disks,
     sentence: () => LIVE_REPLICAS_SENTENCE,
     isSuspected: true,
   })
@@ -320,17 +363,17 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
     }
 
   const rows = [...now.partitions.value.rows()]
-  const awaitedByPartition = rows
+  const awaited = rows
     .map((row) => (wasBrokenBefore(row) || unconnectable.includes(row.leader) ? [] : listAwaitedBrokers(now, row)))
     .map((ids) => ids.filter((id) => !unconnectable.includes(id)))
-    .filter((ids) => ids.length > 0)
-  const waitingPartitions = awaitedByPartition.length
+  const waitingPartitions = awaited.filter((ids) => ids.length > 0).length
   const leaderless = rows.filter(({ leader }) => leader < 0).length
   const measure = { done: rows.length - waitingPartitions, total: rows.length, unit: 'partitions' }
-  const caughtUp = `${measure.done} of ${rows.length} partitions have their leader and every live replica in sync`
+  const inSync = rows.filter(({ leader }, at) => leader >= 0 && awaited[at]?.length === 0).length
+  const caughtUp = `${inSync} of ${rows.length} partitions have their leader and every live replica in sync`
   const detail = leaderless > 0 ? `${caughtUp}, ${leaderless} without a leader` : caughtUp
   if (waitingPartitions === 0) return { state: 'done', detail, measure, routine: leaderless === 0 }
-  return checkCopying(now, unique(awaitedByPartition.flat()), { detail, measure }, () => true)
+  return checkCopying(now, unique(awaited.flat()), { detail, measure }, () => true)
 }
 
 /**
@@ -387,10 +430,12 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
   const assigned = Array.from(now.partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
   // Leave out the leaderless partitions that this broker may not lead: no replica joins an ISR without a leader.
   const awaited = assigned.filter((row) => !waitsForOtherBrokers(row, [broker]))
-  const blockedNote =
-    assigned.length > awaited.length
-      ? `; ${assigned.length - awaited.length} more wait for another broker, which was the last one in sync`
-      : ''
+  const unelectable = assigned.filter(hasNoElectableReplica).length
+  const blocked = assigned.length - awaited.length - unelectable
+  const blockedNote = compact([
+    blocked > 0 && `; ${blocked} more wait for another broker, which was the last one in sync`,
+    unelectable > 0 && `; ${unelectable} more without a leader or an eligible leader replica`,
+  ]).join('')
   const inSyncCount = awaited.filter(({ isr, leader }) => isr.includes(broker) && leader >= 0).length
   const measure = { done: inSyncCount, total: awaited.length, unit: 'partitions in ISR' }
   const detail = `${inSyncCount} of ${awaited.length} partitions have broker ${broker} in their ISR${blockedNote}`
@@ -401,7 +446,7 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
 
 /** Returns the wait for one broker's replicas. `findFatalReason` can name another reason why waiting cannot help. */
 export const waitForIsr = (
-  { from: failedBroker }: FailedBrokerInputs,
+  { from: failedBroker, disks }: BrokerStartInputs,
   findFatalReason: (now: Survey) => string | null = () => null,
 ): readonly RunbookPart[] =>
   waitAndRepair({
@@ -410,6 +455,7 @@ export const waitForIsr = (
     title: 'Wait until the replicas of the broker are back in the ISR',
     why: 'Until then every partition on this broker is missing one replica.',
     needs: failedBroker,
+    disks,
     sentence: () => `wait until broker ${failedBroker.value().broker} is in the ISR of all its partitions`,
     expect: (now) => projectBrokerBack(now, failedBroker.value().broker),
     check: (now) => {

@@ -419,11 +419,11 @@ export const reviveDeadBrokers = (
   const parts = [
     firstPlan.step,
     firstStarts.each,
-    ...waitForLiveReplicas(outage, 'await-replicas', priorProblems),
+    ...waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks),
     secondPlan.step,
     secondStarts.each,
     requireDeadBrokersBack(outage, secondPlan),
-    ...waitForLiveReplicas(outage, 'await-rest', priorProblems),
+    ...waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
   ]
   const each = forEach({
     id: 'dead-brokers',

@@ -10,6 +10,7 @@ import type { Survey } from '../../../src/model/survey.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { createUnknownLossMeter } from '../../../src/steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
+import { createReplicaDisks } from '../../../src/steps/partitions/replica-disks.ts'
 import { waitForIsr } from '../../../src/steps/partitions/wait-for-isr.ts'
 import {
   asKnown,
@@ -165,7 +166,8 @@ describe('the health check after a recovery', () => {
       value: () => ({ broker: 2, member: 'kafka2' }),
       taken: () => null,
     } as unknown as Parameters<typeof waitForIsr>[0]['from']
-    const done = (now: Survey) => (waitForIsr({ from: failed })[0] as Step).done(now, null)
+    const done = (now: Survey) =>
+      (waitForIsr({ from: failed, disks: createReplicaDisks(() => []) })[0] as Step).done(now, null)
     expect(done(onlyLedBy(3, withDeadBroker(makeHealthySurvey(), 3)))).toMatchObject({
       state: 'done',
       detail: expect.stringContaining('wait for another broker'),

@@ -225,7 +225,7 @@ describe('unclean-election before a start', () => {
     [
       'if the ISR and the setting are unread',
       withOrders(dead, [ISR_UNREAD], UNCLEAN_UNREAD),
-      'UNCLEAN waits lose-data(orders-0):*-> make sure',
+      'UNCLEAN waits lose-data(orders-0):*-> set unclean.leader.election.enable=false on these topics',
     ],
     [
       'an in-sync replica, and a follower of broker 0',

@@ -300,10 +300,10 @@ describe('other-cluster', () => {
 describe('blank-disk before a controller starts', () => {
   const down = hiding(kraft(false, 'stopped', 'idle', 'stopped'), 'partitions')
   const withBroker = holdingTogether(down, 'ctl1', 'kafka1')
-  const uncleanOff = [1, 2, 3].reduce(
-    (now, id) => changeNode(now, `kafka${id}`, { configured: asKnown({}) }),
-    withBroker,
-  )
+  const configure = (role: string, before: typeof down, settings = {}) =>
+    [1, 2, 3].reduce((now, id) => changeNode(now, `${role}${id}`, { configured: asKnown(settings) }), before)
+  const uncleanOff = configure('ctl', withBroker)
+  const uncleanOn = configure('ctl', configure('kafka', withBroker), { 'unclean.leader.election.enable': 'true' })
   itJudges(checking(quorumStartGuards(), node('ctl1'), 'G2'), [
     ['an intact disk', down],
     ['an intact disk next to a quorum', kraft(true, 'stopped', 'serves', 'serves')],
@@ -311,8 +311,9 @@ describe('blank-disk before a controller starts', () => {
     [
       'a broker that starts with it, if the configuration is unread',
       withBroker,
-      'UNCLEAN waits: ctl1 can start only together with kafka1',
+      'UNCLEAN waits lose-data(): ctl1 can start only together with kafka1',
     ],
+    ['that broker if only the controllers have unclean election on', uncleanOn, 'UNCLEAN waits: ctl1 can start only'],
     ['that broker if unclean election is off', uncleanOff],
     [
       'that broker on an empty disk',

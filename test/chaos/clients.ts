@@ -115,6 +115,7 @@ export const startClients = async (
   ]
 
   return {
+    topics: topics.map(({ name }) => name),
     listSilent: (since: Instant): readonly string[] =>
       [...lastSuccess].flatMap(([name, at]) => (at < since ? name : [])),
     /** Moves a replica from broker 1 to 3, throttled to take about 20 s. */

@@ -25,6 +25,8 @@ export interface RecoverResult {
   readonly exitCode: number | null
   /** The reason and the advice of its last diagnosis, or the error. */
   readonly diagnosis: string
+  /** The command that its last diagnosis advises, as the words after `kdr`. */
+  readonly next?: readonly string[]
 }
 
 /** A producer with one transactional id. After an error, the next transaction first ends the one that was left open. */
@@ -52,6 +54,8 @@ export interface ChaosCluster {
   openTransactionalProducer(transactionalId: string): TransactionalProducer
   /** Makes the log cleaners of these brokers look for work much more often than those of the others. */
   hurryCleaners(nodes: readonly string[]): unknown
+  /** Adds a setting to the files of these nodes, and restarts them one by one if they need that to read it. */
+  configure(nodes: readonly string[], key: string, value: string): unknown
   readDisks(): readonly StoredReplica[]
   readState(node: string): Promise<'running' | 'paused' | 'stopped'>
   /** Identifies the node's process. null: it has none. */

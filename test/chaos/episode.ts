@@ -3,10 +3,11 @@ import { createSeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { compact, groupBy, unique } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { errorMessage } from '../../src/errors.ts'
-import { formatPartition } from '../../src/model/partitions.ts'
+import { formatPartition, UNCLEAN_ELECTION_KEY } from '../../src/model/partitions.ts'
 import type { Clock } from '../../src/ports/clock.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { type Instant, type Millis, seconds } from '../../src/units.ts'
+import { judgeAdvice, watchRuns } from './circles.ts'
 import { type ChaosClients, startClients } from './clients.ts'
 import type { ChaosCluster, ExtraFlags, RecoverHooks, RecoverResult } from './cluster.ts'
 import { type ChaosFaults, prepareFaults } from './faults.ts'
@@ -32,6 +33,10 @@ interface EpisodeResult extends IncidentFacts {
 }
 
 type Log = (line: string) => void
+
+interface OperatorHooks extends RecoverHooks {
+  readonly onRepair: () => void
+}
 
 const describeEvent = (event: RunEvent): string | null => {
   if (event.type === 'run.started') return `run ${event.scenario}`
@@ -113,7 +118,7 @@ const addAdvisedFlags = (flags: ExtraFlags, advice: string): ExtraFlags => ({
  * kdr has asked for. Never forces a guard. If kdr starts no run in a network partition, the operator tries
  * `kdr recover partitions`, because a command is easier than a search for the cause.
  */
-const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: RecoverHooks, log: Log) => {
+const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: OperatorHooks, log: Log) => {
   const events: RunEvent[] = []
   const actions: string[] = []
   let flags: ExtraFlags = { acceptLoss: [], takeOver: null, repairsPartitions: false }
@@ -128,7 +133,10 @@ const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: Recove
     if (flags.repairsPartitions) return 'typed kdr recover partitions'
 
     const repaired = await faults.repair(advice)
-    if (repaired !== null) return repaired
+    if (repaired !== null) {
+      hooks.onRepair()
+      return repaired
+    }
     flags = addAdvisedFlags(flags, advice)
     if (flags.takeOver !== before.takeOver) return 'took the lock'
     if (flags.acceptLoss.length > before.acceptLoss.length) return 'accepted a loss'
@@ -184,6 +192,8 @@ export const playEpisode = async (
   const [began, steps, prefix] = [clock.now(), parsePlan(plan), `s${seed}`]
   const log: Log = (line) => print(`${((clock.now() - began) / 1000).toFixed(0).padStart(4)} ${line}`)
   const ledger = new IncidentLedger(cluster.readDisks)
+  const unclean = steps.find(({ action }) => action === 'unclean')
+  if (unclean !== undefined) await cluster.configure(unclean.args, UNCLEAN_ELECTION_KEY, 'true')
   const clients = await startClients(
     cluster,
     ledger,
@@ -194,9 +204,14 @@ export const playEpisode = async (
   try {
     const before = await waitForHealth(cluster, clients, seconds(120))
     if (before.length > 0) throw new Error(`broken before any fault: ${before.join(', ')}`)
-    const faults = await prepareFaults(cluster, ledger, clients, steps, createSeededRandom(seed, 'faults'))
+    const faults = await prepareFaults(cluster, ledger, clients, steps, createSeededRandom(seed, 'faults'), log)
     release = faults.release
-    const play = (step: PlanStep) => faults.play(step).then(() => log(step.text))
+    const runs = watchRuns(async () => (await Promise.all(ALL_NODES.map(cluster.readState))).join())
+    const play = async (step: PlanStep): Promise<void> => {
+      runs.noteChange()
+      await faults.play(step)
+      log(step.text)
+    }
     await clock.sleep(WARM_UP_MS)
     for (const step of steps) if (step.delay === null) await play(step)
     ledger.handOver()
@@ -210,8 +225,10 @@ export const playEpisode = async (
       typeof step.delay === 'number' ? scheduleDuringRun(clock, step.delay, () => play(step)) : [],
     )
     const late = steps.filter(({ delay }) => delay === 'diagnosed')
-    const hooks: RecoverHooks = {
+    const hooks: OperatorHooks = {
+      onRepair: runs.noteChange,
       onEvent: (event) => {
+        runs.onEvent(event)
         if (event.type === 'step.acted' || event.type === 'run.finished') ledger.checkReplicas()
         for (const { onEvent } of during) onEvent(event)
       },
@@ -229,11 +246,14 @@ export const playEpisode = async (
       broken.push(...(await waitForEmpty(clock, seconds(10), () => listDiverged(cluster, ledger, `${prefix}.`))))
 
     const facts = { events: result.events, balance, broken }
+    // With unclean election on, kdr rightly doubts a partition that no replica has served throughout.
+    const mustLoseNothing = ledger.damaged.size === 0 && unclean === undefined && result.end === 'healthy'
     const problems = [
       ...judgeIncident(facts),
       ...judgeCommand(result, facts),
+      ...judgeAdvice(await runs.list(), result.next),
       ...judgeHarms(ledger.listHarms(readable), await faults.listStoppedHealed()),
-      ...(ledger.damaged.size === 0 && result.end === 'healthy' ? judgeFalseAlarm(result.events, result.exitCode) : []),
+      ...(mustLoseNothing ? judgeFalseAlarm(result.events, result.exitCode) : []),
     ]
     // The logs of a failed episode stay for a look at them.
     if (problems.length === 0) await clients.remove()

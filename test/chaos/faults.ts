@@ -1,5 +1,7 @@
 // Plays the steps of a plan on a cluster, and makes the repairs by hand that a broken machine needs.
 import type { SeededRandom } from '../../src/adapters/simulated/clock.ts'
+import { errorMessage } from '../../src/errors.ts'
+import { MIN_ISR_KEY } from '../../src/model/partitions.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { seconds } from '../../src/units.ts'
 import type { ChaosClients } from './clients.ts'
@@ -27,6 +29,7 @@ export const prepareFaults = async (
   clients: ChaosClients,
   steps: readonly PlanStep[],
   random: SeededRandom,
+  log: (line: string) => void,
 ) => {
   const { clock } = cluster.ports
   const restorers = new Map<string, () => void>()
@@ -95,6 +98,26 @@ export const prepareFaults = async (
     supervisors.push(watchHealing(node, countStrikes(node)))
   }
 
+  /** Kafka takes the change only while it has a quorum, and a broker or a KRaft controller to take the request. */
+  const lowerMinIsr = async ([scope]: readonly string[]): Promise<string | null> => {
+    const { kafka, platform } = cluster.ports
+    const deadline = () => clock.deadline(seconds(10))
+    const change = (type: 'topic' | 'broker', name: string, value: string) =>
+      cluster.write.kafka.alterConfigs({ type, name }, { [MIN_ISR_KEY]: value }, deadline())
+    try {
+      const controllers = (await platform.members(deadline())).filter(({ roles }) => roles.includes('controller'))
+      const addresses = controllers.flatMap((node) => node.addresses)
+      // This finds the controller that takes requests while no broker runs.
+      if (addresses.length > 0) await kafka.controllerMetadata(addresses, deadline())
+      if (scope === 'cluster') await change('broker', '', '1')
+      // Some topics have 1 already, and Kafka ignores a change to the same value.
+      else for (const topic of clients.topics) for (const value of ['2', '1']) await change('topic', topic, value)
+      return null
+    } catch (error) {
+      return errorMessage(error)
+    }
+  }
+
   const actions: Readonly<Record<PlanAction, (args: readonly string[]) => unknown>> = {
     kill: onEach(cluster.kill),
     stop: onEach(cluster.stop),
@@ -124,7 +147,12 @@ export const prepareFaults = async (
     reassign: clients.reassign,
     isolate,
     restart: onEach(restart),
-    // These clients run from the beginning.
+    minisr: async (args) => {
+      const refusal = await lowerMinIsr(args)
+      if (refusal !== null) log(`min.insync.replicas stays: ${refusal}`)
+    },
+    // This setting and these clients are there from the beginning.
+    unclean: () => {},
     transact: () => {},
     compact: () => {},
     start: async () => {

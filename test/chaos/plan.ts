@@ -13,6 +13,8 @@ export const ALL_NODES = [...BROKER_NODES, ...QUORUM_NODES]
  * - `powercut` and `blackout` take the last seconds of each log. Only after a `blackout` does the machine show a reboot.
  * - `readonly` breaks a log directory, and `isolate` separates a broker from the others, until an operator repairs it.
  * - `restart` is a supervisor that starts a killed node. `start` is a colleague who starts a broker by hand.
+ * - `unclean` puts unclean.leader.election.enable=true into the files of these nodes, before the clients begin.
+ * - `minisr:topics` and `minisr:cluster` are a colleague who lowers min.insync.replicas to 1 during the outage.
  * - `transact` and `compact` add clients that use transactions, and that delete keys of a compacted topic.
  */
 const PLAN_ACTIONS = [
@@ -30,6 +32,8 @@ const PLAN_ACTIONS = [
   'reassign',
   'transact',
   'compact',
+  'unclean',
+  'minisr',
   'start',
   'killkdr',
   'wait',
@@ -134,6 +138,27 @@ const drawFaultDuringRun = (random: SeededRandom): string => {
 /** What the clients do beside their plain writes, each with its chance. */
 const WORKLOADS = { transact: 0.35, compact: 0.35, reassign: 0.12 }
 
+/** With unclean election on, Kafka itself elects a stale replica that runs, so these would lose records without kdr. */
+const STALE_LEADER_PATTERN = /restart:b|:start|isolate|reassign|^@\d+:(?:kill|hang):b/
+
+/**
+ * Adds changes of settings to the faults `before` kdr is called. They matter most when several brokers are down. Their
+ * own random numbers leave the other faults of each seed as they are.
+ */
+const addSettings = (seed: number, before: readonly string[], during: readonly string[], brokersHit: number) => {
+  const random = createSeededRandom(seed, 'settings')
+  const chance = brokersHit > 1 ? 0.45 : 0.1
+  const mayBeUnclean = ![...before, ...during].some((step) => STALE_LEADER_PATTERN.test(step))
+  // Odd seeds have KRaft. With ZooKeeper, any one broker may be the controller.
+  const controllers = seed % 2 === 1 ? QUORUM_NODES : [pickRandom(random, BROKER_NODES)]
+  return [
+    ...(random.next() < chance && mayBeUnclean ? [`unclean:${controllers}`] : []),
+    ...before,
+    ...(random.next() < chance ? [`minisr:${pickRandom(random, ['topics', 'cluster'])}`] : []),
+    ...during,
+  ]
+}
+
 /** One to three faults, of which the last may come during the recovery. */
 export const drawPlan = (seed: number): string => {
   const random = createSeededRandom(seed, 'plan')
@@ -154,7 +179,7 @@ export const drawPlan = (seed: number): string => {
     else steps.push(fault, drawPause())
   }
   addTrim(seed, steps, hit)
-  return [...steps, ...during].join(' ')
+  return addSettings(seed, steps, during, BROKER_NODES.filter((node) => hit.includes(node)).length).join(' ')
 }
 
 export type SeededPlan = readonly [seed: number, plan: string]

@@ -1,7 +1,7 @@
 // A lab of real Kafka processes for episodes, recovered by the built kdr.
 import { type ChildProcess, execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtempSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
@@ -129,6 +129,7 @@ const toRecoverResult = ({ out, err, code, signal }: KdrResult): RecoverResult =
     end,
     exitCode: code,
     diagnosis: [diagnosis.because, diagnosis.run?.next ?? diagnosis.next, diagnosis.instead].flat().join(' '),
+    next: diagnosis.run?.next ?? diagnosis.next,
   }
 }
 
@@ -158,6 +159,15 @@ export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluste
       for (const node of brokers) {
         const broker = { type: 'broker', name: String(toNodeNumber(node)) } as const
         await clients.write.kafka.alterConfigs(broker, { 'log.cleaner.backoff.ms': '500' }, newDeadline())
+      }
+    },
+    configure: async (names, key, value) => {
+      for (const node of names.map(find)) {
+        appendFileSync(node.file, `${key}=${value}\n`)
+        await stopNode(node, seconds(60))
+        await startNodeProcess(node, { name: node.name, uid: null }, newDeadline())
+        if (!(await pollUntilTrue(() => isServing(clients, node), { every: 1000, timeout: minutes(5) })))
+          throw new Error(`${node.name} did not restart`)
       }
     },
     readDisks: () => BROKER_NODES.flatMap((node) => readLogDir(toNodeNumber(node), getDisk(node))),

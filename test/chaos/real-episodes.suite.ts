@@ -1,4 +1,4 @@
-// Episodes on real brokers, a test for each seed. A lab serves until an episode fails.
+// Episodes on real brokers, a test for each seed. A lab serves until an episode fails or changes its settings.
 // KDR_CHAOS_OUT=DIR keeps transcripts, journals, the labs of failed episodes, and a line for each in results.tsv.
 import { spawnSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync } from 'node:fs'
@@ -25,7 +25,8 @@ export const describeRealEpisodes = (kafka: LabVersion, episodes: readonly Seede
       'diagnoses and recovers the cluster correctly with the random seed %i and the faults %s',
       { timeout: minutes(30) },
       async ([seed, plan], { skip }) => {
-        const hasPartition = parsePlan(plan).some(({ action }) => action === 'isolate')
+        const actions = parsePlan(plan).map(({ action }) => action)
+        const hasPartition = actions.includes('isolate')
         const obstacle = hasPartition ? explainNoFirewall() : null
         if (obstacle !== null) skip(obstacle)
 
@@ -39,7 +40,7 @@ export const describeRealEpisodes = (kafka: LabVersion, episodes: readonly Seede
         try {
           if (hasPartition) await prepareForPartitions(lab)
           const { problems, summary } = await playEpisode(openProcessCluster(lab, folder), seed, plan, log)
-          if (problems.length === 0) healthyLab = lab
+          if (problems.length === 0 && !actions.includes('unclean') && !actions.includes('minisr')) healthyLab = lab
           const row = [
             seed,
             kafka,

@@ -92,6 +92,9 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     createTopic: (topic) => createSimTopic(state, topic),
     openTransactionalProducer: (id) => openSimulatedTransactions(simulation, id),
     hurryCleaners: () => {},
+    configure: (nodes, key, value) => {
+      state.hooks.nodeFiles = Object.fromEntries(nodes.map((node) => [find(node).name, { [key]: value }]))
+    },
     readDisks: () => readSimDisks(simulation),
     readState: async (node) => find(node).state,
     readUid: async (node) => getProcessUid(find(node)),
@@ -132,7 +135,7 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
         if (flags.repairsPartitions) return await recoverPartitions(life, given)
         const { end, exit, state: last } = await recoverAlone({ ...life, beside: () => life }, given)
         const diagnosis = spellCommands([last.diagnosis.because, ...last.next, last.diagnosis.instead]).join(' ')
-        return { end, exitCode: EXIT_CODES[exit].code, diagnosis }
+        return { end, exitCode: EXIT_CODES[exit].code, diagnosis, next: last.next }
       } catch (error) {
         return { end: kdr.isKilled ? 'killed' : 'crashed', exitCode: null, diagnosis: String(error) }
       }

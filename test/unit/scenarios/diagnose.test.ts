@@ -109,7 +109,7 @@ const CASES: readonly Case[] = [
       name: `${kind}: leaderless though all are up`,
       survey: changeRows(makeHealthySurvey(kind), (row) => (row.partition === 1 ? { ...row, leader: -1 } : row)),
       verdict: 'at-risk',
-      because: /leaderless/,
+      because: /no leader, although every replica runs/,
     },
     {
       name: `${kind}: partitions unreadable`,

@@ -510,8 +510,17 @@ const adviseAcceptingLoss = (): Message =>
   advise`${kdrNext('recover', 'multi-broker')} shows the loss and asks you to accept it`
 const adviseGivingUp = (): Message => advise`${ATTACH_ADVICE}; if it is lost for good, ${adviseAcceptingLoss()}`
 
+/** With ZooKeeper, kdr can switch unclean election off only through a broker. Without one, the files must change. */
+const adviseUncleanOffByHand = (now: BrokerSurvey): string | null => {
+  const enabled = getElectingRole(now) === 'broker' ? listUncleanInConfig(now) : []
+  return enabled.length === 0 || listAllBrokerIds(now).some((id) => isBrokerUp(now, id))
+    ? null
+    : `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinTruncatedNames(enabled)}, then run this again`
+}
+
 /** Refuses if an unclean election could make the broker the leader of one of these partitions. */
 const checkStaleReplica = (
+  now: BrokerSurvey,
   table: PartitionTable,
   rows: readonly PartitionRow[],
   target: BrokerTarget,
@@ -534,7 +543,7 @@ const checkStaleReplica = (
     BLANK_DISK_GUARD,
     because,
     stale.map(formatPartition),
-    advise`${kdrNext('recover', 'multi-broker')} switches unclean election off${order}`,
+    adviseUncleanOffByHand(now) ?? advise`${kdrNext('recover', 'multi-broker')} switches unclean election off${order}`,
     { lacksData },
   )
 }
@@ -551,7 +560,7 @@ const checkStartAfterRoom = (now: BrokerSurvey, target: BrokerTarget): GuardRefu
   if (!now.partitions.known && checkUncleanInConfig(now, broker) === null) return null
 
   const stale = now.partitions.known
-    ? checkStaleReplica(now.partitions.value, listHostedPartitions(now.partitions.value, broker), target)
+    ? checkStaleReplica(now, now.partitions.value, listHostedPartitions(now.partitions.value, broker), target)
     : null
   const refusal = stale ?? checkUncleanKnown(now, target)
   return refusal && { ...refusal, because: `${node.name} starts by itself once its disk has room: ${refusal.because}` }
@@ -575,7 +584,7 @@ const checkDisk = (now: BrokerSurvey, target: BrokerTarget, disk: DiskFitness): 
 
   const hosted = listHostedPartitions(now.partitions.value, target.broker)
   return [
-    checkStaleReplica(now.partitions.value, hosted, target),
+    checkStaleReplica(now, now.partitions.value, hosted, target),
     disk.fit ? null : checkEmptyDisk(now, target, hosted, disk),
   ]
 }

@@ -186,7 +186,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
     const findRepairs = async (world: ReadWorld): Promise<RepairRound | null> =>
       lastResult === null || lastResult.progress.state === 'done'
         ? (lastResult?.repairs ?? null)
-        : judge(await world.survey()).repairs
+        : judge(await world.survey(step.aspects)).repairs
 
     const step = waitFor<null>({
       id: round === 0 ? wait.id : 'await-repaired',

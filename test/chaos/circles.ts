@@ -23,8 +23,8 @@ const formatCommand = (scenario: string | undefined, broker: unknown): string =>
   return `${id} ${broker ?? ''}`
 }
 
-/** Flags that make a recovery do something else than before. */
-const CHOICE_FLAGS = ['--gone', '--snapshot', '--parallel-pods', '--take-over']
+/** Flags that make a recovery do something else than before, or grant what it has lacked. */
+const CHOICE_FLAGS = ['--gone', '--snapshot', '--parallel-pods', '--take-over', '--allow']
 
 const repeats = (words: readonly string[], run: WatchedRun): boolean => {
   if (words.some((word) => CHOICE_FLAGS.includes(word))) return false

@@ -54,8 +54,10 @@ export interface ChaosCluster {
   openTransactionalProducer(transactionalId: string): TransactionalProducer
   /** Makes the log cleaners of these brokers look for work much more often than those of the others. */
   hurryCleaners(nodes: readonly string[]): unknown
-  /** Adds a setting to the files of these nodes, and restarts them one by one if they need that to read it. */
+  /** Adds a setting to the files of these nodes, and restarts those that serve, one by one. */
   configure(nodes: readonly string[], key: string, value: string): unknown
+  /** Runs a colleague's requests on connections of their own: those of the clients wait for dead brokers. */
+  asColleague<T>(act: (kafka: ReadPorts['kafka'], write: WritePorts['kafka']) => Promise<T>): Promise<T>
   readDisks(): readonly StoredReplica[]
   readState(node: string): Promise<'running' | 'paused' | 'stopped'>
   /** Identifies the node's process. null: it has none. */

@@ -1,7 +1,7 @@
 // Plays the steps of a plan on a cluster, and makes the repairs by hand that a broken machine needs.
 import type { SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { errorMessage } from '../../src/errors.ts'
-import { MIN_ISR_KEY } from '../../src/model/partitions.ts'
+import { MIN_ISR_KEY, UNCLEAN_ELECTION_KEY } from '../../src/model/partitions.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { seconds } from '../../src/units.ts'
 import type { ChaosClients } from './clients.ts'
@@ -43,6 +43,7 @@ export const prepareFaults = async (
   const struck: string[] = []
   const countStrikes = (node: string) => struck.filter((each) => each === node).length
   let isPartitioned = false
+  const unclean = steps.flatMap(({ action, args }) => (action === 'unclean' ? args : []))
 
   const makeWritable = (node: string) => readOnly.delete(node) && cluster.setWritable(node, true)
   const onEach = (act: (node: string) => unknown) => (nodes: readonly string[]) => Promise.all(nodes.map(act))
@@ -99,24 +100,19 @@ export const prepareFaults = async (
   }
 
   /** Kafka takes the change only while it has a quorum, and a broker or a KRaft controller to take the request. */
-  const lowerMinIsr = async ([scope]: readonly string[]): Promise<string | null> => {
-    const { kafka, platform } = cluster.ports
-    const deadline = () => clock.deadline(seconds(10))
-    const change = (type: 'topic' | 'broker', name: string, value: string) =>
-      cluster.write.kafka.alterConfigs({ type, name }, { [MIN_ISR_KEY]: value }, deadline())
-    try {
-      const controllers = (await platform.members(deadline())).filter(({ roles }) => roles.includes('controller'))
-      const addresses = controllers.flatMap((node) => node.addresses)
+  const lowerMinIsr = ([scope]: readonly string[]): Promise<void> =>
+    cluster.asColleague(async (kafka, write) => {
+      const deadline = () => clock.deadline(seconds(10))
+      const change = (type: 'topic' | 'broker', name: string, value: string) =>
+        write.alterConfigs({ type, name }, { [MIN_ISR_KEY]: value }, deadline())
+      const nodes = await cluster.ports.platform.members(deadline())
+      const addresses = nodes.flatMap((node) => (node.roles.includes('controller') ? node.addresses : []))
       // This finds the controller that takes requests while no broker runs.
       if (addresses.length > 0) await kafka.controllerMetadata(addresses, deadline())
       if (scope === 'cluster') await change('broker', '', '1')
       // Some topics have 1 already, and Kafka ignores a change to the same value.
       else for (const topic of clients.topics) for (const value of ['2', '1']) await change('topic', topic, value)
-      return null
-    } catch (error) {
-      return errorMessage(error)
-    }
-  }
+    })
 
   const actions: Readonly<Record<PlanAction, (args: readonly string[]) => unknown>> = {
     kill: onEach(cluster.kill),
@@ -147,10 +143,7 @@ export const prepareFaults = async (
     reassign: clients.reassign,
     isolate,
     restart: onEach(restart),
-    minisr: async (args) => {
-      const refusal = await lowerMinIsr(args)
-      if (refusal !== null) log(`min.insync.replicas stays: ${refusal}`)
-    },
+    minisr: (args) => lowerMinIsr(args).catch((error) => log(`min.insync.replicas stays: ${errorMessage(error)}`)),
     // This setting and these clients are there from the beginning.
     unclean: () => {},
     transact: () => {},
@@ -189,6 +182,11 @@ export const prepareFaults = async (
       const nodes = DISK_REPAIR_PATTERN.test(advice) ? [...readOnly] : []
       for (const node of nodes) makeWritable(node)
       if (nodes.length > 0) return `made ${nodes} writable`
+
+      if (unclean.length > 0 && advice.includes(`set ${UNCLEAN_ELECTION_KEY}=false in the configuration`)) {
+        await cluster.configure(unclean.splice(0), UNCLEAN_ELECTION_KEY, 'false')
+        return 'switched unclean election off in the files'
+      }
 
       if (!isPartitioned || !NETWORK_REPAIR_PATTERN.test(advice)) return null
       await cluster.reconnect()

@@ -164,11 +164,16 @@ export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluste
     configure: async (names, key, value) => {
       for (const node of names.map(find)) {
         appendFileSync(node.file, `${key}=${value}\n`)
+        if (!(await isServing(clients, node))) continue
         await stopNode(node, seconds(60))
         await startNodeProcess(node, { name: node.name, uid: null }, newDeadline())
         if (!(await pollUntilTrue(() => isServing(clients, node), { every: 1000, timeout: minutes(5) })))
           throw new Error(`${node.name} did not restart`)
       }
+    },
+    asColleague: (act) => {
+      const own = openLabClients(sandbox, lab.name)
+      return act(own.ports.kafka, own.write.kafka).finally(own.close)
     },
     readDisks: () => BROKER_NODES.flatMap((node) => readLogDir(toNodeNumber(node), getDisk(node))),
     readState: async (node) => {

@@ -95,6 +95,7 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     configure: (nodes, key, value) => {
       state.hooks.nodeFiles = Object.fromEntries(nodes.map((node) => [find(node).name, { [key]: value }]))
     },
+    asColleague: (act) => act(simulation.ports.kafka, simulation.write.kafka),
     readDisks: () => readSimDisks(simulation),
     readState: async (node) => find(node).state,
     readUid: async (node) => getProcessUid(find(node)),

@@ -28,6 +28,7 @@ it.each([
 it.each([
   ['names a repair first', failed(null)],
   ['follows a change of the state', failed('recover multi-broker', { after: 'half up' })],
+  ['adds a grant', failed('runs resume first --allow lose-data')],
   ['gives brokers up', failed('recover multi-broker --gone 3')],
   ['names another recovery', failed('recover single-broker --broker 2')],
 ])('accepts advice that %s', (_, run) => {

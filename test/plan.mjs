@@ -1,6 +1,6 @@
 // Which tests each command runs. A tier is one call of vitest: its files, what it needs of the machine, and its time on
-// two cores. Every test file is in exactly one tier: what the quick run and CI do not name is a long test.
-import { readdirSync } from 'node:fs'
+// two cores. Every test file is in exactly one tier: what `npm test` and CI do not name is a long test.
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
 
@@ -24,7 +24,7 @@ const take = (...patterns) =>
 // They depend most on the version of Node, so they stay on the one that started the tests.
 const BUNDLE_FILES = take('bundle/*', 'unit/backup/(write/write-archive|verify/worker-results|shards/worker)')
 
-// Without real servers, but too slow for the quick run.
+// Without real servers, but too slow for `npm test`.
 const SLOW_FILES = take(
   // They start kdr or other programs many times.
   'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/backup-drill|commands/unreachable|commands/escalate|commands/completion|*/policies)',
@@ -66,7 +66,7 @@ const SIMULATION_FILES = take(
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
-const QUICK = [
+const USUAL = [
   { name: 'unit', minutes: 3, workers: 2, files: take('unit/*', 'manual/*', 'released/*') },
   { name: 'simulated', minutes: 2, workers: 2, files: take('simulated/*', 'contract/simulated') },
   { name: 'drill', minutes: 1, workers: 1, ...NEEDS_KAFKA, files: take('real/drill') },
@@ -147,7 +147,7 @@ const toLongLanes = (tiers) =>
 
 const NODE_VERSIONS = ['20', '22', '24']
 
-const TIERS = [...QUICK, ...CI_STAGES.flat(2), BACKGROUND, ...LONG]
+const TIERS = [...USUAL, ...CI_STAGES.flat(2), BACKGROUND, ...LONG]
 
 /**
  * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
@@ -172,18 +172,49 @@ const planLongTests = (subjects) => {
   }
 }
 
+/** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */
+const NOT_QUICK_LIST = path.join(import.meta.dirname, 'not-quick.txt')
+const NOT_QUICK = readFileSync(NOT_QUICK_LIST, 'utf8').split('\n')
+
+const WITHOUT_SERVERS = USUAL.filter(({ findObstacle }) => findObstacle === undefined).flatMap(({ files }) => files)
+const isGuardTest = (file) => file.includes('guard')
+
+/** Writes that list again, from the seconds that each file of a whole `npm test` has taken. */
+export const saveNotQuickFiles = (times) => {
+  const slow = times.flatMap(({ name, seconds }) => (seconds >= 2 && !isGuardTest(name) ? name : []))
+  writeFileSync(
+    NOT_QUICK_LIST,
+    `${slow
+      .filter((file) => WITHOUT_SERVERS.includes(file))
+      .sort()
+      .join('\n')}\n`,
+  )
+}
+
+/** A selection from other tiers: the fast files, and every test of guards that needs no server, however slow. */
+const QUICK = {
+  name: 'quick',
+  minutes: 2,
+  workers: 2,
+  files: [
+    ...WITHOUT_SERVERS.filter((file) => isGuardTest(file) || !NOT_QUICK.includes(file)),
+    ...[...SLOW_FILES, ...SIMULATION_FILES].filter(isGuardTest),
+  ],
+}
+
 const RUNS = {
-  quick: { stages: [[QUICK]] },
+  quick: { stages: [[[QUICK]]] },
+  usual: { stages: [[USUAL]] },
   rest: { stages: CI_STAGES, background: BACKGROUND },
-  all: { stages: [[QUICK], ...CI_STAGES], background: BACKGROUND },
+  all: { stages: [[USUAL], ...CI_STAGES], background: BACKGROUND },
 }
 
 /**
- * `args`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), `long` and subjects, or names of
+ * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `long` and subjects, or names of
  * tiers.
  */
 export const planTests = (args) => {
-  const [first = 'quick', ...more] = args
+  const [first = 'usual', ...more] = args
   if (first === 'long') return planLongTests(more)
   if (more.length === 0 && first in RUNS) return RUNS[first]
   const unknown = args.filter((name) => !TIERS.some((tier) => tier.name === name))
@@ -213,7 +244,8 @@ export const announcePlan = async ({ stages, background = [] }, { startsLabs }) 
   console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${total} min on two cores`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
+  if (chosen.includes(QUICK)) console.log('left out: the files in test/not-quick.txt, and real brokers (npm test)')
   const leftOut = [...CI_STAGES.flat(2), BACKGROUND].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
-  if (leftOut.length > 0 && chosen.includes(QUICK[0]))
+  if (leftOut.length > 0 && chosen.includes(USUAL[0]))
     console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
 }

@@ -7,8 +7,8 @@ import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
 import { otherNode } from './other-node.mjs'
-import { announcePlan, planTests } from './plan.mjs'
-import { addProblem, addTierReport, printSummary } from './summary.mjs'
+import { announcePlan, planTests, saveNotQuickFiles } from './plan.mjs'
+import { addProblem, addTierReport, listFileTimes, printSummary } from './summary.mjs'
 
 const root = path.join(import.meta.dirname, '..')
 const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
@@ -195,6 +195,7 @@ if (plan.background && !background)
 await background
 for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 if (!isStopped) {
+  if (process.env.KDR_SAVE_TIMES && args.length === 0) saveNotQuickFiles(listFileTimes())
   rmSync(folder, { recursive: true, force: true })
   process.exit(printSummary())
 }

@@ -15,6 +15,9 @@ const problems = earlier.problems ?? []
 const times = earlier.times ?? []
 const files = earlier.files ?? []
 
+/** The name of each file that has run, and its seconds. */
+export const listFileTimes = () => files
+
 export const addProblem = (message) => problems.push(message)
 
 const read = (report) => (existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')) : [])

@@ -1,4 +1,4 @@
-# The checks, the quick tests on each supported Node, and each further tier that needs no lab, all as parallel jobs.
+# The checks, `npm test` on each supported Node, and each further tier that needs no lab, all as parallel jobs.
 # `.ci/run` also has the tiers on Docker, Kubernetes and hosts.
 name: test
 

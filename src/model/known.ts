@@ -108,6 +108,13 @@ export const unknownAfter = (error: unknown, by: ValueSource, hint?: Message): K
   ...omitUndefined({ hint, code: toUnknownCode(error) }),
 })
 
+/** Returns the result of a read, or its error as an unknown value. Rejects only with the reason of an aborted signal. */
+export const toKnown = <T>(read: Promise<T>, by: ValueSource, signal?: AbortSignal): Promise<Known<T>> =>
+  read.then(
+    (value) => known(value, by),
+    (error) => (signal?.aborted ? Promise.reject(signal.reason) : unknown<T>(errorMessage(error), by)),
+  )
+
 export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Known<U> =>
   observed.known ? known(change(observed.value), observed.by) : observed
 

@@ -35,7 +35,7 @@ import {
   shouldReturnToLog,
   watchPositions,
 } from '../../model/group-progress.ts'
-import { unknown } from '../../model/known.ts'
+import { toKnown, unknown } from '../../model/known.ts'
 import { isNamedBy, isSwitchedOffInPattern, type KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
@@ -139,10 +139,8 @@ const sampleLag = async (
 const watchGroups = async ({ backup, clock }: ReadWorld, samples: readonly LagSample[]): Promise<WatchedGroups> => {
   const positions = samples.reduce(watchPositions, [])
   if (!positions.some((each) => isStalled(each) || shouldReturnToLog(each))) return { positions }
-  return backup.runningGroups(clock.deadline(METADATA_TIMEOUT_MS)).then(
-    (running) => ({ positions: keepSubscribed(positions, running) }),
-    (error: unknown) => ({ positions, why: errorMessage(error) }),
-  )
+  const running = await toKnown(backup.runningGroups(clock.deadline(METADATA_TIMEOUT_MS)), 'ListGroups')
+  return running.known ? { positions: keepSubscribed(positions, running.value) } : { positions, why: running.why }
 }
 
 /** Returns those of the groups that the saved surveys show to work without members. */

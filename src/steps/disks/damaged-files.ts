@@ -21,7 +21,6 @@ import {
   type Step,
   type StepResolution,
 } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { isBrokerUp, listFailedLogDirs } from '../../judgement/brokers/status.ts'
 import {
@@ -61,6 +60,7 @@ import {
   type Known,
   known,
   listKnownValues,
+  toKnown,
   unknown,
   unknownAfter,
   valueForDisplay,
@@ -153,11 +153,7 @@ const readFiles = (
   clock: Clock,
   read: (signal: AbortSignal) => Promise<readonly LogDirFiles[]>,
   timeout = READ_TIMEOUT_MS,
-) =>
-  callWithin(clock, timeout, read).then(
-    (dirs): FileCheckState['dirs'] => known(dirs, FILES_SOURCE),
-    (error: unknown): FileCheckState['dirs'] => unknown(errorMessage(error), FILES_SOURCE),
-  )
+) => toKnown(callWithin(clock, timeout, read), FILES_SOURCE)
 
 const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: FileRepairInputs) =>
   readFiles(clock, (signal) => platform.dataFiles(inputs.member(), listPathsToCheck(now, inputs), signal))

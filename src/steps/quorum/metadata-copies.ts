@@ -3,7 +3,6 @@
 // before kdr stops them. The second time, the controllers are stopped and the copies no longer change.
 import { compact } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
 import { joinTruncated, joinTruncatedNames, listNames } from '../../judgement/findings.ts'
 import { findBrokersClusterId, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import {
@@ -22,7 +21,7 @@ import { findInstallObstacle, planQuorumRebuild, type QuorumRebuildPlan } from '
 import { advise, kdrNext } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { EMPTY_METADATA_LOG, type MetadataLogContent, type MetadataLogCopy } from '../../model/formats/metadata-log.ts'
-import { isKnownAs, isKnownFalse, type Known, known, unknown, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, type Known, known, toKnown, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -52,10 +51,7 @@ export const needsMount = (node: ClusterNode): boolean =>
   canHoldDown(node) && getNodeState(node) === 'stopped' && !hasNoDisk(node)
 
 const readOrUnknown = <T>(world: ReadWorld, { name }: ClusterNode, read: (signal: AbortSignal) => Promise<T>) =>
-  callWithin(world.clock, READ_TIMEOUT_MS, read).then(
-    (value): Known<T> => known(value, `the disk of ${name}`),
-    (error: unknown) => unknown<T>(errorMessage(error), `the disk of ${name}`),
-  )
+  toKnown(callWithin(world.clock, READ_TIMEOUT_MS, read), `the disk of ${name}`)
 
 /** Returns a summary of each controller's metadata log that kdr can read now, without the log's content. */
 export const readControllerCopies = async (

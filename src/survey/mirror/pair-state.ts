@@ -4,10 +4,9 @@
 // In this file, the "source" is the active cluster, which the mirror (MirrorMaker 2) reads, and the "target" is the
 // other one. The pair's "record" is the state that kdr keeps on both clusters about failovers.
 import { compact, groupBy, unique } from '../../collections.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type AclBinding, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { omitFenceAcls } from '../../model/fence-acls.ts'
-import { type Known, known, listKnownValues, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
+import { type Known, listKnownValues, mapKnown, toKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -46,10 +45,7 @@ const readWithin = <T>(
   read: (deadline: AbortSignal) => Promise<T>,
 ): Promise<Known<T>> => {
   const buildError = () => new Error(`${cluster} did not answer within ${formatDuration(timeout)}`)
-  return callWithin(clock, timeout, read, { parent: signal, buildError }).then(
-    (value) => known(value, cluster),
-    unlessAborted(signal, (error) => unknown<T>(errorMessage(error), cluster)),
-  )
+  return toKnown(callWithin(clock, timeout, read, { parent: signal, buildError }), cluster, signal)
 }
 
 /** Reads the record that says which side is active, from the sides that answer in time. */

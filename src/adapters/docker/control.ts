@@ -152,7 +152,9 @@ const formatLogTail = async (
   if (container === undefined) return ''
   // The log of the previous start comes first, then that of the current one.
   const lines = [true, false].map((previous) =>
-    readContainerLog(engine, container, { tail: 200, previous }, signal).catch(() => []),
+    readContainerLog(engine, container, { tail: 200, previous }, signal).catch((error) => [
+      `(not read: ${errorMessage(error)})`,
+    ]),
   )
   const tail = (await Promise.all(lines))
     .flat()

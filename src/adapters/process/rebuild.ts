@@ -13,7 +13,7 @@ import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, statSync } f
 import { readdir } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
 import { unique } from '../../collections.ts'
-import { type KdrError, usageError } from '../../errors.ts'
+import { hasCode, type KdrError, usageError } from '../../errors.ts'
 import { advise, formatGoneCommand, kdrNext, type Message } from '../../model/advice.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
@@ -54,8 +54,15 @@ interface ProcessDisk {
 const listDataNodes = (state: ProcessState): readonly ProcessNode[] => state.nodes.filter(keepsClusterData)
 
 const readDisk = async (node: ProcessNode, volume: NodeVolume): Promise<ProcessDisk> => {
-  const names: readonly string[] = node.roles.includes('broker') ? await readdir(volume.path).catch(() => []) : []
-  return { node, volume, hasPartitions: names.some(isTopicPartitionFolder), wasWritten: names.some(isDataFileName) }
+  const onError = (error: unknown) => (hasCode(error, 'ENOENT') ? [] : null)
+  const names = node.roles.includes('broker') ? await readdir(volume.path).catch(onError) : []
+  // A disk that cannot be listed may have partitions.
+  return {
+    node,
+    volume,
+    hasPartitions: names?.some(isTopicPartitionFolder) ?? true,
+    wasWritten: names?.some(isDataFileName) === true,
+  }
 }
 
 const readDisks = async (state: ProcessState): Promise<readonly ProcessDisk[]> => {

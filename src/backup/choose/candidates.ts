@@ -233,9 +233,10 @@ export interface BackupCriteria {
   readonly isOwn?: SavedDeploymentAccess['isOwn']
   /**
    * The id of the cluster that answers now, and when its first node started. That cluster may have been built after the
-   * loss. Its backups are then useless, because they have only the records that it still has itself.
+   * loss. Its backups are then useless, because they have only the records that it still has itself. `since` is null if
+   * the nodes could not be read.
    */
-  readonly answering: { readonly id: string; readonly since: Instant } | null
+  readonly answering: { readonly id: string; readonly since: Instant | null } | null
   readonly now: Instant
   /** Builds the command that restores the backup with this name, for the advice in errors. */
   readonly command: (name: string) => Message
@@ -300,8 +301,9 @@ const findLostClusters = (
 ): readonly BackedUpCluster[] | null => {
   const answeringCluster = ours.find(({ id }) => id === answering?.id)
   const others = ours.filter((each) => each !== answeringCluster)
-  const hasOlderBackups = answering !== null && answeringCluster?.backups.some(({ at }) => at < answering.since)
-  if (hasOlderBackups && answeringCluster !== undefined) {
+  const since = answering?.since ?? null
+  if (answeringCluster !== undefined && since === null) return null
+  if (answeringCluster?.backups.some(({ at }) => since !== null && at < since)) {
     const formerIds = new Set(ours.flatMap(({ backups }) => backups.map(({ formerClusterId }) => formerClusterId)))
     return others.every(({ id }) => formerIds.has(id)) && !haveOverlappingBackups(ours) ? ours : null
   }

@@ -78,8 +78,11 @@ export const createReadLease = (
       },
     },
     hold: async (archives, signal) => {
-      const names = await listStoredNames(store, '', signal).catch(onKdrError(signal, () => []))
-      if (!names.some((name) => PROTECT_NAME_PATTERN.test(name) || MERGED_FILE_PATTERN.test(name))) return
+      // Only `kdr protect` replaces archives. If the listing fails, it may be at work there. A login that may not list
+      // takes no lease, because it could not remove its old ones.
+      const listing = listStoredNames(store, '', signal).catch(onCode([], 'store-denied'))
+      const names = await listing.catch(onKdrError(signal, () => null))
+      if (names?.every((name) => !PROTECT_NAME_PATTERN.test(name) && !MERGED_FILE_PATTERN.test(name))) return
       for (const name of archives) leasedArchives.add(name)
       await renew(signal)
     },

@@ -29,8 +29,9 @@ const findAnsweringCluster = async (
   const metadata = await kafka.metadata(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => null)
   signal.throwIfAborted()
   if (metadata === null || metadata.clusterId === null) return null
-  const nodes = await platform.members(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => [])
+  const nodes = await platform.members(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => null)
   signal.throwIfAborted()
+  if (nodes === null) return { id: metadata.clusterId, since: null }
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
   const starts = brokers.flatMap(({ startedAt }) =>
     startedAt.known && startedAt.value !== null ? [startedAt.value] : [],

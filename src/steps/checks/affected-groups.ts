@@ -158,8 +158,14 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
         every: seconds(2),
         attempts: MAX_ATTEMPTS,
       })
-      const affected = listAffectedGroups(groups, logs, await askLeaders(world, groups, logs))
-      const unchecked = isComplete ? {} : Object.fromEntries(lossy.map(({ name, end }) => [name, end]))
+      const answers = await askLeaders(world, groups, logs)
+      const affected = listAffectedGroups(groups, logs, answers)
+      // Without the old end of a log, only its high watermark shows that a group is beyond it.
+      const committed = new Set(groups.flatMap(({ offsets }) => offsets.map(formatPartition)))
+      const unjudged = lossy.filter(
+        ({ name, end }) => !isComplete || (end === null && committed.has(name) && !answers.highWatermarks.has(name)),
+      )
+      const unchecked = Object.fromEntries(unjudged.map(({ name, end }) => [name, end]))
       return { target: { affected, followUps: listFollowUps(world, affected, unchecked) } }
     },
     followUps: ({ followUps }) => followUps,

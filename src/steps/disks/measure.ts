@@ -3,7 +3,7 @@
 
 import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, type Step } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
+import { onCode } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -14,7 +14,7 @@ import { rankTopicsBySize, sumTopicSizes, type TopicSize } from '../../model/dis
 import { isDiskFull } from '../../model/disks.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
-import { type Known, known, unknown, valueForDisplay } from '../../model/known.ts'
+import { type Known, toKnown, unknown, valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
@@ -44,10 +44,8 @@ export const readNodeDiskUsage = async (
   includeForeign = false,
 ): Promise<Known<BrokerDiskUsage>> => {
   if (disks === undefined) return unknown('kdr does not reach the disks of this platform', node)
-  return callWithin(clock, USAGE_TIMEOUT_MS, (signal) => disks.usage(node, includeForeign, signal)).then(
-    (usage) => known(usage, node),
-    (error: unknown) => unknown(errorMessage(error), node),
-  )
+  const reading = callWithin(clock, USAGE_TIMEOUT_MS, (signal) => disks.usage(node, includeForeign, signal))
+  return toKnown(reading, node)
 }
 
 /** Returns the current sizes of these volume claims. Throws the platform's errors. */
@@ -63,9 +61,9 @@ export const readClaimSizes = async (
 export const listBoundClaims = (now: Survey, node: string): readonly string[] =>
   listNodeVolumes(now, node).flatMap(({ backing }) => (backing?.phase === 'Bound' ? [backing.claim] : []))
 
-/** Returns the sizes of the node's claims, or none after an error. The step that grows them reports such errors. */
+/** Returns the sizes of the node's claims, or none if kdr may not read them, and so cannot grow them either. */
 export const readBoundClaims = (world: ReadWorld, now: Survey, node: string): Promise<readonly VolumeClaimSize[]> =>
-  readClaimSizes(world, listBoundClaims(now, node)).catch(() => [])
+  readClaimSizes(world, listBoundClaims(now, node)).catch(onCode([], 'forbidden', 'not-found'))
 
 type TopicSizes = readonly TopicSize[]
 
@@ -81,20 +79,6 @@ export interface RetentionAdvice {
   readonly keepsRecords: boolean
 }
 
-/** Returns the topic's own value of `key`, or null if it uses the brokers' default or no broker answered. */
-const readTopicRetention = async (
-  { backup, clock }: Pick<ReadWorld, 'backup' | 'clock'>,
-  topic: string,
-  key: string,
-): Promise<number | null> => {
-  const overrides = await callWithin(clock, seconds(10), (signal) => backup.topicOverrides([topic], signal)).catch(
-    () => new Map(),
-  )
-  const own = overrides.get(topic)
-  const value = own?.known === true ? own.value.get(key) : undefined
-  return value === undefined ? null : Number(value)
-}
-
 const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
   const topic = partitions.known ? partitions.value.topic(name) : undefined
   return topic?.internal === false && topic.cleanupPolicy.known && topic.cleanupPolicy.value.includes('delete')
@@ -107,7 +91,7 @@ const describeRetention = (retention: number | null): string => {
 
 /**
  * Suggests a shorter retention for the largest topic whose cleanup policy includes `delete`. Returns null if there is
- * no such topic. `topics` must be sorted with the largest first.
+ * no such topic, or if its settings cannot be read. `topics` must be sorted with the largest first.
  */
 export const suggestShorterRetention = async (
   world: Pick<ReadWorld, 'backup' | 'clock' | 'platform'>,
@@ -117,11 +101,16 @@ export const suggestShorterRetention = async (
   const largest = topics.find(({ topic }) => hasDeletePolicy(now, topic))
   if (largest === undefined) return null
   const { topic, bytes } = largest
+  const reading = callWithin(world.clock, seconds(10), (signal) => world.backup.topicOverrides([topic], signal))
+  const overrides = (await reading.catch(() => null))?.get(topic)
+  // Without the topic's own retention, the suggested one might be the longer one.
+  if (!overrides?.known) return null
+  const getOwn = (key: string) => (overrides.value.has(key) ? Number(overrides.value.get(key)) : null)
   const formatCommand = (key: string, value: number) =>
     formatAlterConfigCommand(world.platform.commands, { type: 'topic', name: topic }, { [key]: `${value}` })
   // A shorter retention.ms would delete the remote segments first, which frees no disk.
   if (isTopicTiered(now, topic) === true) {
-    const local = (await readTopicRetention(world, topic, 'local.retention.ms')) ?? -1
+    const local = getOwn('local.retention.ms') ?? -1
     return {
       words: `shorter local retention of the tiered topic ${topic} would free most: it has ${formatBytes(bytes)} here`,
       command: formatCommand('local.retention.ms', local < 0 ? hours(1) : Math.floor(local / 2)),
@@ -129,7 +118,7 @@ export const suggestShorterRetention = async (
     }
   }
 
-  const retention = await readTopicRetention(world, topic, 'retention.ms')
+  const retention = getOwn('retention.ms')
   const kept = describeRetention(retention)
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {

@@ -31,7 +31,7 @@ import { KEPT_FILES_DIR } from '../../model/damaged-files/formats.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { MAJORITY_GUARD } from '../../model/guards.ts'
-import { isKnownAs, isKnownTrue, unknown, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, isUnknownBecause, mapKnown, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { warnOfAutoscaler } from '../../model/local-volumes.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, type PlatformCommands } from '../../ports/platform.ts'
@@ -141,8 +141,12 @@ const MAX_STOP_ROUNDS = 3
  */
 export const stopNodes = async (world: WriteWorld, { members }: NodesTarget, signal: AbortSignal): Promise<void> => {
   const { platform } = world.change
-  const first = await world.survey(QUORUM_ASPECTS)
-  const leaderId = valueOrSafeChoice(getKraftView(first)?.leaderId ?? asProjected(null), null)
+  const getLeader = (now: Survey) => getKraftView(now)?.leaderId ?? mapKnown(now.coordination, () => null)
+  // kdr asks again after a missed answer. If no node names a leader even then, there is no order to keep.
+  const first = await world.survey(QUORUM_ASPECTS, (now) =>
+    isUnknownBecause(getLeader(now), 'no-quorum-leader') ? [] : [getLeader(now)],
+  )
+  const leaderId = valueOrSafeChoice(getLeader(first), null)
   const followers = members.filter((name) => {
     const node = findNodeByName(first, name)
     return leaderId === null || node === undefined || !isKnownAs(node.id, leaderId)

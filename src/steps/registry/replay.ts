@@ -71,7 +71,9 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     // `sample.uses` has the schema ids that real records use. An id without a schema in `versions` is lost.
     const sampleDeadline = world.clock.monotonic() + sampleTimeout
     sample ??= await sampleSchemaUse(world, versions, null, signal, () => world.clock.monotonic() > sampleDeadline)
-    const assumedLostId = sample.isCutShort ? findHighestId(versions) + 1 : 0
+    // A topic with a subject may use a lost id unless kdr has read it.
+    const isIncomplete = sample.isCutShort || sample.unread.some(({ hasSubject }) => hasSubject)
+    const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
     const highestLost = Math.max(assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
     const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins })
     return { ...merge, ...sample, topic, live: liveRecords, saved }

@@ -11,11 +11,19 @@ import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage, unlessAborted } from '../../errors.ts'
+import { errorMessage } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, joinAdviceTruncated, kdr, type Message } from '../../model/advice.ts'
 import { type GroupContents, isGroupRunning, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
-import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import {
+  isKnownFalse,
+  isKnownTrue,
+  type Known,
+  known,
+  mapKnown,
+  toKnown,
+  valueOrSafeChoice,
+} from '../../model/known.ts'
 import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -24,7 +32,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
-import { projectAccessAndGroups } from '../../survey/projection.ts'
+import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { surveyUntil } from '../polling.ts'
@@ -158,12 +166,16 @@ const resolveGroupPlan = async (
   if (!restoresData(restore)) return { target: NO_GROUPS }
   // Ask the brokers directly. A survey of the aspect `clients` would take longer, because it also watches for
   // producers.
-  const running =
-    clients.loaded.length === 0 ? [] : await world.backup.runningGroups(signal).catch(unlessAborted(signal, () => []))
+  const running = clients.loaded.length === 0 ? null : await toKnown(world.backup.runningGroups(signal), 'ListGroups')
   const now = await surveyAccess(world, 'groups')
   const existing = getAccessPart(now, 'groups')
+  // A group that has not committed yet shows only among the running ones, so a missed answer needs another attempt.
+  // In a dry run, the cluster may not exist yet.
+  if (running?.known === false && existing.known && !isProjected(now))
+    return { unknown: `running groups could not be read: ${running.why}` }
   // Only a restore that leaves the groups alone goes on without them, and its report then says so.
-  const earlyReaders = findEarlyReaders(restore, clients, now, valueOrSafeChoice(existing, new Map()), running)
+  const readers = running?.known ? running.value : []
+  const earlyReaders = findEarlyReaders(restore, clients, now, valueOrSafeChoice(existing, new Map()), readers)
   const notRestored: NotRestoredItem[] = earlyReaders.map(({ what, why }) => ({ what, why }))
   if (!existing.known && clients.loaded.length > 0)
     notRestored.push({

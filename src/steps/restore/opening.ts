@@ -12,7 +12,7 @@ import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { inspect, perform, type Step, waitFor } from '../../engine/step.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
-import { isKnownFalse } from '../../model/known.ts'
+import { isKnownFalse, toKnown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { describeOpenedNames, type OpenedNames, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -150,11 +150,11 @@ const stopUntilResumed = (
     }),
   })
 
-/** Returns a sentence that names the running consumers of these topics and groups, or none if kdr sees none. */
+/** Returns a sentence that names the running consumers of these topics and groups, or none if there are none. */
 const describeReaders = async (world: ReadWorld, now: Survey, scope: ClientScope): Promise<readonly string[]> => {
-  const signal = world.clock.deadline(minutes(1))
-  const running = await world.backup.runningGroups(signal).catch(onKdrError(signal, () => []))
-  const readers = listRunningReaders(running, now.rights, scope)
+  const running = await toKnown(world.backup.runningGroups(world.clock.deadline(minutes(1))), 'ListGroups')
+  if (!running.known) return [`kdr could not check for running consumers: ${running.why}`]
+  const readers = listRunningReaders(running.value, now.rights, scope)
   return readers.length === 0 ? [] : [describeRunningClients(readers)]
 }
 

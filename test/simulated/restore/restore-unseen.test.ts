@@ -1,6 +1,7 @@
 // What a restore does where something could not be seen: it never takes that for absent, for compared or for done.
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { KdrError } from '../../../src/errors.ts'
 import { unknown } from '../../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
@@ -28,6 +29,31 @@ const failing = (simulation: Simulation, error: string, begun = () => true): Kaf
 })
 
 describe('a restore that cannot read from the cluster', () => {
+  it.each([
+    [1, 'backupIncomplete'],
+    [Number.POSITIVE_INFINITY, 'unknown'],
+  ])('does not overlook a group that has started to read, if %d reads of the groups fail', async (failures, exit) => {
+    const [target, store] = [openSimulation({ topics: [] }), createMemoryStore()]
+    const { deps } = composeRestore(target, store, { name: await backUpSimulation(await openSourceCluster(), store) })
+    let left = 0
+    const events: typeof deps.events = (event) => {
+      if (event.type !== 'step.started' || event.step !== 'compare-records') return
+      left = failures
+      target.state.groups.set('audit', {
+        state: 'Stable',
+        protocolType: 'consumer',
+        topics: ['orders'],
+        offsets: new Map(),
+      })
+    }
+    const runningGroups: KafkaRestoreReader['runningGroups'] = (signal) =>
+      left-- > 0
+        ? Promise.reject(new KdrError('the connection was reset', { code: 'broker-unreachable' }))
+        : deps.ports.backup.runningGroups(signal)
+    const ports = { ...deps.ports, backup: { ...deps.ports.backup, runningGroups } }
+    expect(await executeRun({ ...deps, events, ports })).toMatchObject({ exit })
+  })
+
   it('deletes no record of an existing topic that it cannot read, even with --existing recreate', async () => {
     const store = createMemoryStore()
     const first = await openSourceCluster()

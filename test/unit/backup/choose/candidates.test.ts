@@ -159,9 +159,10 @@ describe('choosing a backup from a store that holds backups of several clusters'
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
-    await expect(choose(store, { answering: { id: 'other', since: NOW } })).rejects.toMatchObject({
-      code: 'several-clusters',
-    })
+    for (const since of [NOW, null])
+      await expect(choose(store, { answering: { id: 'other', since } })).rejects.toMatchObject({
+        code: 'several-clusters',
+      })
   })
 
   it.each(['2026-11-23T05:30:00Z', '2026-11-23T02:00:00Z'])(

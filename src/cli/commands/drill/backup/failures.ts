@@ -47,7 +47,7 @@ const isWrongArgument = async ({ invocation, store, backup }: DrillAttempt, erro
   if (error.exit === 'usage') return true
   if (options.backup === undefined || options.backup === 'latest' || !hasCode(error, 'no-such-backup')) return false
   const files = listStoredNames(store, `${toBackupName(options.backup)}.`, interruption.signal)
-  return (await files.catch(onKdrError(interruption.signal, () => []))).length === 0
+  return (await files.catch(onKdrError(interruption.signal, () => null)))?.length === 0
 }
 
 /** Returns the cluster's id if there can be no doubt about it. The drill must not ask the cluster. */

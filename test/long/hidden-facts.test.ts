@@ -33,6 +33,10 @@ describe('all disasters together', () => {
     expect(listKinds()).toEqual(expect.arrayContaining(['platform.replicas()', 'platform.logs()', 'store.read()']))
   })
 
+  it('read Kafka in tasks', () => {
+    expect(listKinds()).toEqual(expect.arrayContaining(['backup.runningGroups()', 'kafka.offsets()']))
+  })
+
   it('have bad news of every kind', () => {
     expect(new Set([...search.subjects].map((subject) => subject.split(' ')[0]))).toEqual(
       new Set(['guard', 'work', 'blocked', 'done', 'question', 'loss', 'shortfalls', 'diagnosis', 'check']),

@@ -163,6 +163,22 @@ const FURTHER_DISASTERS: readonly Disaster[] = [
     const { deps } = composeRestore(openSimulation({ topics: [], groups }), store, { name })
     return { ...deps, force: ['CLIENTS'] }
   }),
+  fromRun('a group starts to read during a restore', async () => {
+    const { store, name } = await openBackedUpCluster()
+    const simulation = openSimulation({ topics: [] })
+    const { deps } = composeRestore(simulation, store, { name })
+    const events: typeof deps.events = (event) => {
+      if (event.type === 'step.started' && event.step === 'compare-records')
+        simulation.state.groups.set('early', {
+          state: 'Stable',
+          protocolType: 'consumer',
+          topics: ['orders'],
+          offsets: new Map(),
+        })
+      deps.events(event)
+    }
+    return { ...deps, events }
+  }),
   fromRun('a topic was created again', async () => {
     const shop = new Shop()
     await shop.send(numbered('order', 30))

@@ -92,6 +92,14 @@ export const EXCEPTIONS: readonly Exception[] = [
       'work probe-registry': ['registry', 'registry.instances.reads'],
     },
   },
+  {
+    reason: 'The result only names the files of evidence. The file itself says that a server did not answer.',
+    allows: { 'notice capture-evidence': ['coordination.fourLetterWord()'] },
+  },
+  {
+    reason: 'Unread groups become a follow-up only if a log may have lost records. Otherwise none can be affected.',
+    allows: { 'notice find-affected-groups': ['backup.topics()', 'backup.groupOffsets()'] },
+  },
 ]
 
 export const listAllowed = ({ allows }: Exception): readonly string[] =>

@@ -4,6 +4,9 @@
 // - `blocked ID`: a task that was blocked must not go ahead.
 // - `done ID`: a task that was not done must not be done.
 // - `loss ID`, `question ID`, `shortfalls ID`: a loss must not become "none".
+// - `notice ID`: a task whose own read of Kafka fails must not answer as if Kafka had answered. This needs no bad news,
+//   so it also finds a failure that becomes an empty list where the true list is empty too.
+import { inspect } from 'node:util'
 import { compact, isPlainObject, unique } from '../../../src/collections.ts'
 import { isWriteStep, type Step, type StepResolution } from '../../../src/engine/step.ts'
 import { hasFacts } from '../../../src/model/facts.ts'
@@ -81,9 +84,7 @@ const isEmptyDecision = (step: Step, target: unknown): boolean => {
 const resolveSafely = (step: Step, world: ReadWorld): Promise<StepResolution<unknown>> =>
   step.resolve(world).catch((error) => (error instanceof TypeError ? Promise.reject(error) : { unknown: `${error}` }))
 
-const askTask = async (step: Step, task: RecordedTask, view: View, hidden?: Fact): Promise<Answers> => {
-  const world = replayWorld(task, view, hidden)
-  const resolution = await resolveSafely(step, world)
+const judgeResolution = (step: Step, task: RecordedTask, view: View, resolution: StepResolution<unknown>): Answers => {
   const [work, blocked] = [`work ${step.id}`, `blocked ${step.id}`]
   if ('unknown' in resolution) return {}
   if ('nothing' in resolution) return { [work]: answer('good', resolution.nothing) }
@@ -93,7 +94,7 @@ const askTask = async (step: Step, task: RecordedTask, view: View, hidden?: Fact
       : { [work]: answer('bad', resolution.blocked), [blocked]: answer('bad', resolution.blocked) }
 
   const { target } = resolution
-  const { sentence } = step.preview(target, world.platform.commands)
+  const { sentence } = step.preview(target, task.world.platform.commands)
   const guards = task.guarded ? askGuards(step, view(task.guarded.now), target) : {}
   const goesAhead = answer(Object.values(guards).some(({ news }) => news === 'bad') ? 'open' : 'good', sentence)
   const losses = isWriteStep(step) ? step.losses?.(target) : undefined
@@ -108,6 +109,9 @@ const askTask = async (step: Step, task: RecordedTask, view: View, hidden?: Fact
     [`question ${step.id}`]: losses ? answer('bad', losses.headline) : goesAhead,
   }
 }
+
+const askTask = async (step: Step, task: RecordedTask, view: View): Promise<Answers> =>
+  judgeResolution(step, task, view, await resolveSafely(step, replayWorld(task, view)))
 
 /** Aims a target at each other broker, where a guard that let the run pass may refuse. */
 const listOtherTargets = ({ brokers }: Survey, target: unknown): readonly unknown[] =>
@@ -155,36 +159,60 @@ const hideSurveyFacts = (search: Search, disaster: string, recording: Recording)
   })
 }
 
+const showAll: View = (survey) => survey
+
 /** Tasks remember what they have read of the disks, so each hidden read needs a replay of its own. */
-const replayWithout = async (recording: Recording, hidden?: Fact): Promise<ReadonlyMap<string, Answers>> => {
+const replayWithout = async (recording: Recording, hidden?: Fact) => {
   const answers = new Map<string, Answers>()
+  const resolutions = new Map<string, StepResolution<unknown>>()
   let hasEnded = false
   const restoreStore = interceptStore(recording.store, hidden ? hideRead(hidden) : (_, call) => call())
   await replay(recording, {
     task: async (step, task, key) => {
       if (hasEnded) return undefined
-      answers.set(key, await askTask(step, task, (survey) => survey, hidden))
+      const resolve = () => resolveSafely(step, replayWorld(task, showAll, hidden))
+      const resolution = await resolve()
+      resolutions.set(key, resolution)
+      answers.set(key, judgeResolution(step, task, showAll, resolution))
       for (const { name, now, target } of listGuardStates(recording, task))
         if (!(name in COMPLICATIONS)) answers.set(`${key}, ${name}`, askGuards(step, now, target))
       // Later tasks go on from what was decided without the read, such as the baseline of a loss.
-      const decision =
-        step.onDecided &&
-        !step.track &&
-        (await resolveSafely(
-          step,
-          replayWorld(task, (survey) => survey, hidden),
-        ))
+      const decision = step.onDecided && !step.track && (await resolve())
       if (hidden && decision) hasEnded = 'blocked' in decision || ('unknown' in decision && !decision.mayContinue)
       return decision && 'target' in decision ? decision.target : undefined
     },
   }).finally(restoreStore)
-  return answers
+  return { answers, resolutions }
 }
+
+const KAFKA_READ_PATTERN = /^(kafka|backup|coordination)\./
+
+/**
+ * The reads after whose failure a task rightly has the same result. For the end of an epoch, kdr asks the leader's disk
+ * instead. The start of a log is read in passing by many tasks, and the last check reports one that stays unread.
+ */
+const REPLACEABLE_CALL_PATTERN = /^kafka\.(endOfEpoch|offsets.*"local-start")/
+
+const hasMadeRead = ({ reads }: RecordedTask, { kind, of }: Fact): boolean =>
+  of === null && [...reads.keys()].some((call) => call.startsWith(kind) && !REPLACEABLE_CALL_PATTERN.test(call))
+
+const describeResolution = (resolution: unknown): string => inspect(resolution, { depth: null, maxArrayLength: null })
 
 export const judgeRun = async (search: Search, disaster: string, recording: Recording): Promise<void> => {
   await hideSurveyFacts(search, disaster, recording)
   const full = await replayWithout(recording)
-  for (const read of recording.reads.list())
-    for (const [key, less] of await replayWithout(recording, read))
-      search.compare(`${disaster}, at ${key}`, read, full.get(key) ?? {}, less)
+  for (const read of recording.reads.list()) {
+    const less = await replayWithout(recording, read)
+    for (const [key, answers] of less.answers)
+      search.compare(`${disaster}, at ${key}`, read, full.answers.get(key) ?? {}, answers)
+
+    for (const [key, task] of recording.tasks) {
+      const [before, after] = [full.resolutions.get(key), less.resolutions.get(key)]
+      if (!KAFKA_READ_PATTERN.test(read.kind) || !hasMadeRead(task, read) || !before || 'unknown' in before) continue
+      const subject = `notice ${task.step.id}`
+      const isSame = describeResolution(before) === describeResolution(after)
+      const failed = answer(isSame ? 'good' : 'open', 'the same result, without an answer')
+      search.compare(`${disaster}, at ${key}`, read, { [subject]: answer('bad', 'a result') }, { [subject]: failed })
+    }
+  }
 }

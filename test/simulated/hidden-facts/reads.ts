@@ -1,5 +1,5 @@
 // Intercepts the calls of ports. A read that fails hides the facts that are no `Known` value of a survey: its optional
-// fields, the replicas on the disks, the logs and the store.
+// fields, the replicas on the disks, the logs, the store, and what a task asks Kafka itself.
 import { isPlainObject, pick } from '../../../src/collections.ts'
 import { KdrError } from '../../../src/errors.ts'
 import type { BackupStore } from '../../../src/ports/backup-store.ts'

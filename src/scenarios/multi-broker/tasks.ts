@@ -47,7 +47,11 @@ import {
   waitForRunningMoves,
 } from '../../steps/partitions/reassign.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { removeReplicationThrottle, setReplicationThrottle } from '../../steps/partitions/throttle.ts'
+import {
+  liftCancelledThrottle,
+  removeReplicationThrottle,
+  setReplicationThrottle,
+} from '../../steps/partitions/throttle.ts'
 import {
   disableUncleanElection,
   recordUncleanElectionTopics,
@@ -138,6 +142,7 @@ const moveReplicasOfGoneBrokers = (
         when: 'a broker will not come back (--gone)',
         parts: [
           cancelStuckMoves(outage),
+          liftCancelledThrottle(gone),
           moves.step,
           setReplicationThrottle(moves),
           moveReplicas(moves),

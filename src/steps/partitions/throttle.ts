@@ -1,7 +1,14 @@
 // Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set. At the end it
 // removes its own and restores the old values. If kdr crashes before that, a later run removes them.
 
-import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  nothingUnless,
+  type Step,
+  type StepProgress,
+  type WriteStepSpec,
+} from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import type { ReplicaRepairPlan } from '../../judgement/plans/replica-repairs.ts'
@@ -242,11 +249,14 @@ export const removeReplicationThrottle = (plan: Pick<Decision<ThrottledMovePlan>
 const sortBrokersLast = (all: readonly PlannedThrottle[]): readonly PlannedThrottle[] =>
   [...all].sort((a, b) => Number(a.type === 'broker') - Number(b.type === 'broker'))
 
-/** Builds the step that lifts any throttle which delays a replica, unless a running reassignment needs it. */
-export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
-  act<{ readonly removals: readonly ThrottleRemoval[] }>({
-    id: 'lift-leftover-throttle',
-    title: 'Lift a throttle that no reassignment needs',
+interface ThrottleLiftTarget {
+  readonly removals: readonly ThrottleRemoval[]
+}
+
+/** Builds a step that lifts a throttle which an operator or another tool has set. The operator may decline it. */
+const buildLiftStep = (spec: Pick<WriteStepSpec<ThrottleLiftTarget>, 'id' | 'title' | 'resolve'>): Step =>
+  act<ThrottleLiftTarget>({
+    ...spec,
     brief: true,
     why: 'A throttle stays after its reassignment until it is removed. It limits every replica outside the ISR.',
     effect: 'change',
@@ -254,16 +264,6 @@ export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
     aspects: ['brokers', 'reassigning', 'throttles'],
     budget: { expected: seconds(5), deadline: THROTTLE_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
-    resolve: async (world) => {
-      const { throttled } = plan.value()
-      if (throttled.length === 0) return { nothing: 'no throttle holds a replica back' }
-      const now = await world.survey(['brokers', 'partitions', 'reassigning', 'throttles'])
-      if (!hasFacts(now, 'throttles', 'reassigning')) return explainUnread(now, 'throttles', 'reassigning')
-      const removals = planThrottleRemoval(now, throttled)
-      return removals.some(({ type }) => type === 'topic')
-        ? { target: { removals } }
-        : { nothing: 'the throttle is gone, or a reassignment needs it' }
-    },
     preview: ({ removals }, commands) => ({
       sentence: `remove the replication throttle from ${joinTruncated(removals.map(formatResource))}`,
       changes: ['the replicas copy at full speed, and share disks and network with clients'],
@@ -288,5 +288,49 @@ export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
       return left.length === 0
         ? { state: 'done', detail: 'the throttle is lifted' }
         : { state: 'not-started', detail: `${joinTruncated(left.map(formatResource))} is still throttled` }
+    },
+  })
+
+/** Builds the step that lifts any throttle which delays a replica, unless a running reassignment needs it. */
+export const liftLeftoverThrottle = (plan: Decision<ReplicaRepairPlan>): Step =>
+  buildLiftStep({
+    id: 'lift-leftover-throttle',
+    title: 'Lift a throttle that no reassignment needs',
+    resolve: async (world) => {
+      const { throttled } = plan.value()
+      if (throttled.length === 0) return { nothing: 'no throttle holds a replica back' }
+      const now = await world.survey(['brokers', 'partitions', 'reassigning', 'throttles'])
+      if (!hasFacts(now, 'throttles', 'reassigning')) return explainUnread(now, 'throttles', 'reassigning')
+      const removals = planThrottleRemoval(now, throttled)
+      return removals.some(({ type }) => type === 'topic')
+        ? { target: { removals } }
+        : { nothing: 'the throttle is gone, or a reassignment needs it' }
+    },
+  })
+
+/** Lists the topics whose throttled replicas (`partition:broker,…`) include one of these brokers. */
+const listTopicsThrottling = (all: readonly ReplicationThrottle[], brokers: readonly number[]): readonly string[] => {
+  const namesBroker = (list: string) => list.split(',').some((entry) => brokers.includes(Number(entry.split(':')[1])))
+  return all.flatMap(({ type, name, values }) =>
+    type === 'topic' && Object.values(values).some(namesBroker) ? [name] : [],
+  )
+}
+
+/**
+ * Builds the step that lifts the throttle of the reassignments which kdr has cancelled, as Kafka's own tool does. It
+ * finds them by the lost brokers in the throttle's lists, so a resumed run needs no record of them.
+ */
+export const liftCancelledThrottle = (gone: readonly number[]): Step =>
+  buildLiftStep({
+    id: 'lift-cancelled-throttle',
+    title: 'Lift the throttle of reassignments that included a lost broker',
+    resolve: async (world) => {
+      const now = await world.survey(['brokers', 'partitions', 'reassigning', 'throttles'])
+      const nothing = 'no reassignment has left a throttle for a lost broker'
+      if (!hasFacts(now, 'throttles', 'reassigning'))
+        return nothingUnless(explainUnread(now, 'throttles', 'reassigning'), nothing)
+      const topics = listTopicsThrottling(now.throttles.value, gone)
+      const removals = topics.length === 0 ? [] : planThrottleRemoval(now, topics)
+      return removals.some(({ type }) => type === 'topic') ? { target: { removals } } : { nothing }
     },
   })

@@ -154,8 +154,19 @@ it.each([
 })
 
 describe('a reassignment that the operator has started', () => {
+  /** As kafka-reassign-partitions --throttle does for partition 0. */
+  const throttle = async ({ write: { kafka } }: Simulation, rate: string) => {
+    const replicas = {
+      'leader.replication.throttled.replicas': '0:1,0:2,0:4',
+      'follower.replication.throttled.replicas': '0:5',
+    }
+    await kafka.alterConfigs({ type: 'topic', name: 'orders' }, replicas, NO_ABORT)
+    const rates = { 'leader.replication.throttled.rate': rate, 'follower.replication.throttled.rate': rate }
+    for (const name of ['1', '2', '4', '5']) await kafka.alterConfigs({ type: 'broker', name }, rates, NO_ABORT)
+  }
+
   /** Broker 4 is lost, and the operator has started to move one partition `to` other brokers. */
-  const moving = async (to: readonly number[]) => {
+  const moving = async (to: readonly number[], rate?: string) => {
     const orders = {
       ...ORDERS,
       assignments: [
@@ -171,6 +182,7 @@ describe('a reassignment that the operator has started', () => {
     })
     await write(simulation, 3)
     await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: to }], NO_ABORT)
+    if (rate !== undefined) await throttle(simulation, rate)
     await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
     await simulation.clock.sleep(seconds(30))
     const { deps, events } = composed(simulation, 18, { scenario: multiBrokerRunbook, gone: [4] })
@@ -188,6 +200,15 @@ describe('a reassignment that the operator has started', () => {
     expect(replicas[0]).toBe('1,2,5')
     expect(replicas.some((ids) => ids.includes('4'))).toBe(false)
     expect(listViolations(simulation)).toEqual([])
+  })
+
+  it('loses its throttle when it is cancelled, before kdr moves replicas itself', async () => {
+    const { simulation, result, steps } = await moving([4, 2, 5], '20000000')
+    expect(result, result.why).toMatchObject({ outcome: 'recovered' })
+    expect(steps.join()).toMatch(/settled cancel-moves,step.settled lift-cancelled-throttle.*settled move-replicas/)
+    const { observe } = composeRun(simulation).deps
+    const { throttles } = await observe(['brokers', 'partitions', 'throttles'], null, NO_ABORT)
+    expect(throttles).toMatchObject({ known: true, value: [] })
   })
 
   it('is cancelled if it waits for the lost broker', async () => {

@@ -23,7 +23,8 @@ const REPAIRS = `
   cancel-moves clear-leftovers commit-groups confirm-connect-stopped copy-longer-replicas copy-replicas copy-schemas
   copy-topic-settings create-empty-topics delete-returned-filler elect-beside-lost elect-preferred
   empty-foreign-member first-commit-groups first-delete-returned-filler grow-volume import-schemas
-  install-metadata-log leave-damaged-copies leave-out-stranded lift-leftover-throttle move-files-aside move-replicas
+  install-metadata-log leave-damaged-copies leave-out-stranded lift-cancelled-throttle lift-leftover-throttle
+  move-files-aside move-replicas
   move-vote overwrite-schema-ids place-snapshot reconnect-broker reconnect-member repair-offsets replace-controller
   replay-schemas replay-stranded reset-early-groups restart-operator restore-acls restore-broker-settings
   restore-client-settings restore-quotas restore-schemas restore-users seed-mirror seed-outgoing-mirror set-data-aside

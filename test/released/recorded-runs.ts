@@ -13,7 +13,7 @@ import type { MemoryStore } from '../helpers/memory-store.ts'
 import { readLines, readRecordedWrites } from './samples.suite.ts'
 
 /** A simulated incident as it was before the recorded run began. */
-export interface RecordedIncident {
+interface RecordedIncident {
   readonly deps: RunDeps<unknown>
   readonly clusters: readonly SimCluster[]
   readonly backups: MemoryStore
@@ -29,7 +29,7 @@ interface RecordedCall {
 }
 
 /** The run was killed when it had written so many journal lines, and had made so many calls. */
-export interface Cut {
+interface Cut {
   readonly lines: number
   readonly calls: number
   readonly name: string

@@ -106,7 +106,7 @@ export const listMissingRecordsAtStart = (
   ...listLossesToLeaders(now, facts, brokers),
 ]
 
-export const describeLostOldest = (name: string, { records, keptOn }: OldestRecords): string =>
+const describeLostOldest = (name: string, { records, keptOn }: OldestRecords): string =>
   `${name}: the oldest ${plural(records, 'record was', 'records were')} removed from ` +
   (keptOn === null
     ? 'the disks. If you still have the segments, answer no and put them back'

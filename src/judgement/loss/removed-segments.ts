@@ -103,7 +103,7 @@ export const RETENTION_SETTINGS = ['cleanup.policy', 'retention.ms', 'retention.
 /** kdr's clock may be behind those of the brokers by this much. */
 const MAX_CLOCK_SKEW_MS = minutes(10)
 
-export interface Retention {
+interface Retention {
   /** Kafka must still have every record of this time or later. */
   readonly keepsSince: Instant
   /** Kafka may also delete younger records, because the log has a size limit. */

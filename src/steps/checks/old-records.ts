@@ -1,5 +1,6 @@
-// The check that follows the last change of a recovery, which is the election of the preferred leaders. It counts the old records that any election has
-// taken, be it kdr's or Kafka's own. It also names the running replicas whose election would do that later.
+// The check that follows the last change of a recovery, which is the election of the preferred leaders. It counts the
+// old records that any election has taken, be it kdr's or Kafka's own. It also names the running replicas whose
+// election would do that later.
 import { groupBy } from '../../collections.ts'
 import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
@@ -65,7 +66,7 @@ const adviseRepair = (
 
 /**
  * For a diagnosis: reports the preferred replicas that lack old records and do not lead yet. It makes no request while
- * every preferred replica leads. A failed read gives no finding, because kdr checks again before an election of its own.
+ * every preferred replica leads. A failed read gives no finding, because kdr checks again before it elects.
  */
 export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey): Promise<readonly ClientFinding[]> => {
   if (!hasFacts(now, 'partitions', 'brokers')) return []

@@ -13,6 +13,7 @@ import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } fro
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { toEpochKey } from '../../judgement/loss/measure.ts'
+import { describeTrimmedReplica } from '../../judgement/loss/removed-segments.ts'
 import { createLinkWatch } from '../../judgement/plans/link-progress.ts'
 import {
   createDeletionCheck,
@@ -50,6 +51,7 @@ import {
 import { checkLeaderRecords } from '../../survey/stalls.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { createLeaderStarts } from './log-starts.ts'
 import { noReassignmentGuard } from './reassign.ts'
 import { readLeaderEpochEndOffsets } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
@@ -95,7 +97,7 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
     resolve: async (world) => {
       if (plan.value().moves.length === 0) return { nothing: 'no leader has a damaged copy' }
       const now = await world.survey()
-      if (!now.partitions.known) return unreadablePartitions(now.partitions.why)
+      if (!hasFacts(now, 'partitions')) return explainUnread(now, 'partitions')
       const moves = plan.value().moves.flatMap((move) => {
         const { replicas = [], leader } = findRow(now, move) ?? {}
         // `move.from` has the damaged copy. The move is needed while that broker leads or is the preferred leader.
@@ -103,7 +105,18 @@ export const moveLeadersOffDamage = (plan: Decision<ReplicaRepairPlan>): Step =>
         const order = [move.to, ...without(replicas, [move.to, move.from]), move.from]
         return replicas.includes(move.to) ? [{ ...move, order }] : []
       })
-      return moves.length === 0 ? { nothing: 'other brokers lead already' } : { target: { moves } }
+      if (moves.length === 0) return { nothing: 'other brokers lead already' }
+
+      const successors = isProjected(now)
+        ? []
+        : moves.map(({ topic, partition, to }) => ({ topic, partition, broker: to }))
+      const trimmed = await createLeaderStarts().findRunning(world, now, successors)
+      if (!trimmed.known) return { unknown: `kdr could not read where the logs begin: ${trimmed.why}` }
+      if (trimmed.value.length === 0) return { target: { moves } }
+      return {
+        blocked: `${joinTruncatedBy(trimmed.value, describeTrimmedReplica, 3)}. As leader, it would delete them everywhere`,
+        hint: "keep a copy of the leader's folder, then elect a leader with kafka-leader-election yourself",
+      }
     },
     preview: ({ moves }, commands) => ({
       sentence: `make ${joinTruncatedBy(moves, (each) => `broker ${each.to} leader of ${formatPartition(each)}`, 3)}`,

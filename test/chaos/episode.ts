@@ -128,7 +128,7 @@ const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: Operat
     const before = flags
     flags = {
       ...flags,
-      repairsPartitions: faults.isPartitioned() && end === 'by-hand' && last === undefined,
+      repairsPartitions: faults.isPartitioned() && end === 'by-hand' && events.length === 0,
     }
     if (flags.repairsPartitions) return 'typed kdr recover partitions'
 

@@ -29,7 +29,7 @@ import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import { buildTopicIdInference } from './folder-identity.ts'
-import { compareBeginnings, type OldestRecords, type TrimmedLeader } from './removed-segments.ts'
+import { compareBeginnings, findRemovedFrom, type OldestRecords, type TrimmedLeader } from './removed-segments.ts'
 
 /** One listing of the disks of a broker. */
 export interface DiskListing {
@@ -558,14 +558,17 @@ export const compareOfflinePartitions = (
 /**
  * Returns the cluster's state `now` with exact leader epochs for the partitions that have no leader. A broker reports
  * the epoch of its record with the latest timestamp, which need not be its last one. So this takes the epoch of the
- * last record from the disk instead, where the log there has the same end.
+ * last record from the disk instead, where the log there has the same end. It also marks the logs whose oldest
+ * segments were removed.
  */
 export const applyDiskEpochs = (now: Survey, { disks }: ReplicaFacts): Survey => {
   if (!now.logs.known || disks.size === 0) return now
   const withDiskEpoch = (name: string, copy: LogEndOffsets['local'][number]) => {
     const listing = disks.get(copy.broker)
     const onDisk = listing?.known === true ? listing.value.replicas.get(name) : undefined
-    return onDisk?.end === copy.end && onDisk.written !== null ? { ...copy, epoch: onDisk.written } : copy
+    if (onDisk?.end !== copy.end) return copy
+    const removed = findRemovedFrom(now, onDisk) !== null && { isTrimmed: true as const }
+    return { ...copy, epoch: onDisk.written ?? copy.epoch, ...removed }
   }
   const logs = new Map(now.logs.value)
   for (const [name, ends] of logs)

@@ -226,7 +226,8 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
     )
   }
 
-  const candidates = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
+  const logs = (facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker))
+  const candidates = rankCandidates(logs.map(({ broker, end, epoch }) => ({ broker, end, epoch })))
   const unreadable = live.filter(
     (id) => !candidates.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
   )
@@ -240,14 +241,14 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
         'it may have the most records',
     )
 
-  // The controller picks the first live replica. If that is as good as the best, the assignment need not be reordered.
+  // Of the longest logs, one that still has its oldest segments leads. The controller picks the first live replica, so
+  // the assignment need not be reordered if that is among them.
   const best = candidates[0] as ElectionCandidate
-  return planUncleanElection(
-    facts,
-    candidates.find((one) => one.broker === firstLive && isEquallyGood(one, best)) ?? best,
-    candidates,
-    lastKnownIsr,
-  )
+  const longest = candidates.filter((one) => isEquallyGood(one, best))
+  const whole = longest.filter(({ broker }) => !logs.some((log) => log.broker === broker && log.isTrimmed))
+  const choices = whole.length > 0 ? whole : longest
+  const chosen = choices.find(({ broker }) => broker === firstLive) ?? choices[0] ?? best
+  return planUncleanElection(facts, chosen, candidates, lastKnownIsr)
 }
 
 const planUncleanElection = (

@@ -9,6 +9,7 @@ import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { GIB, hours, seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRealRun, findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import { recoverAlone } from '../recover-alone.ts'
@@ -162,6 +163,18 @@ describe.each(MODES)('a stopped broker without its oldest segments, with %s', (m
     expect(cluster.readJournal()).toContain(
       'pay-0: the oldest 90 records were removed from the replica with the newest',
     )
+  })
+
+  it('is not chosen for an unclean election beside an equally long replica that is whole', async () => {
+    const cluster = openCluster({ mode }, {}, [[1, 2, 3]])
+    await cluster.kill(1, 2)
+    await cluster.kill(3)
+    cluster.trim(1)
+    for (const broker of [1, 2]) await cluster.start(broker)
+    await cluster.simulation.faults.inject('wipe-broker', { broker: 3 }, NO_ABORT)
+    const partitions = [...cluster.state.partitions()].map(({ topic, index }) => `${topic.name}-${index}`)
+    expect((await cluster.recover(...partitions)).end).toBe('healthy')
+    expect(cluster.readStarts()).toEqual([REMOVED, 0, 0])
   })
 
   it('counts the loss of the only replica once, and not again at its next failure', async () => {

@@ -1,7 +1,6 @@
 // Defines what a command module must export. Each module below commands/ exports `spec` (its flags and help) and `run`
 // (its action). `run` gets an `Invocation`, which holds the parsed command line, the terminal and the environment.
 import type { Command } from 'commander'
-import type { EventSink } from '../engine/events.ts'
 import type { ExitName } from '../errors.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { PlatformLocation } from '../model/location.ts'
@@ -37,10 +36,6 @@ export interface Invocation<Options = CommonOptions> {
     readonly locate: (cluster: string) => PlatformLocation | undefined
     readonly isFromColleague: boolean
   }
-  /** Receives the events of the recovery. A command that runs several recoveries in a row sets this to follow them. */
-  readonly onRunEvent?: EventSink
-  /** Such a command also takes over the `Next:` of each run, because only the last one is to be followed. */
-  readonly deferNext?: (format: (label: string) => readonly string[]) => void
 }
 
 export interface CommandSpec {

@@ -9,7 +9,7 @@ import type { InterruptSource } from '../engine/interaction.ts'
 import { EXIT_CODES, hasCode, KdrError } from '../errors.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import { SIGNAL_EXITS, type SignalName } from '../model/verdict.ts'
-import { formatResumeCommand } from './output/run-messages.ts'
+import { formatResumeCommand } from '../operations/resume-command.ts'
 
 export interface Interruption extends InterruptSource {
   /**

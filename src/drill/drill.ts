@@ -8,19 +8,22 @@
 //
 // Only disposable clusters have a `FaultInjector`, so a drill cannot break any other cluster.
 import type { RunEvent } from '../engine/events.ts'
-import type { RunDeps, RunResult } from '../engine/interaction.ts'
+import type { RunDeps } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'
-import { executeRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr, kdrNext } from '../model/advice.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, nameVerdict, type Survey } from '../model/survey.ts'
+import { toOnlyStore } from '../operations/backups.ts'
+import { type OperationPorts, onOpenWorld } from '../operations/ports.ts'
+import { recover } from '../operations/recover/recover.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
+import { diagnoseCluster } from '../scenarios/diagnose.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
@@ -28,15 +31,14 @@ import { type DrillLedger, type LedgerScore, openLedger, removeOldLedgers } from
 import { type BackedUpDrill, DRILL_SURVEY_TIMEOUT_MS, type PreparedDrill } from './prepare.ts'
 import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetup } from './report.ts'
 
-export interface DrillRequest<Options> extends DrillSetup<Options> {
+export interface DrillRequest extends DrillSetup {
+  /** The ports of the recovery. The drill replaces their backup stores by its own. */
+  readonly operations: OperationPorts
   readonly faults: FaultInjector
-  /**
-   * Creates test data, such as schemas, before the fault. Returns the recovery's dependencies with the options for that
-   * data.
-   */
-  readonly prepare?: (healthy: SurveyWith<'brokers'>) => Promise<PreparedDrill<Options>>
+  /** Creates test data, such as schemas, before the fault. */
+  readonly prepare?: (healthy: SurveyWith<'brokers'>) => Promise<PreparedDrill>
   /** Makes backups while the ledger is being written, for a drill whose recovery needs them. */
-  readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill<Options>>
+  readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill>
   /** Reports the beginning of each phase. */
   readonly onPhase: (line: string) => void
   /** The phases that have already passed, such as starting the cluster. The report lists them first. */
@@ -79,7 +81,7 @@ export const createPhaseTimer = (clock: Clock, onPhase: (line: string) => void, 
 }
 
 /** Runs the drill and returns its report. Throws `not-healthy` (exit 5) if the cluster is not healthy at first. */
-export const runDrill = async <Options>(request: DrillRequest<Options>): Promise<DrillReport> => {
+export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
   const { deps, onPhase, prepare, save } = request
   const { clock } = deps.ports
   const { signal } = deps.interrupt
@@ -91,7 +93,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
   const ledger = await openLedger(ports, listAllBrokerIds(healthy), signal)
   const settledSteps: RunEvent[] = []
-  let backedUp: BackedUpDrill<Options> | null = null
+  let backedUp: BackedUpDrill | null = null
   let recovered = false
 
   /**
@@ -116,11 +118,19 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
 
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
-    const incidentSources = { runs: deps.store, healthyAt: healthy.takenAt }
-    const run = await executeRunWithPhases(
-      { ...((backedUp ?? prepared)?.deps ?? deps), incidentSources },
-      phases,
-      settledSteps,
+    const onEvent = (event: RunEvent): void => {
+      if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
+      if (event.type === 'step.settled') settledSteps.push(event)
+    }
+    const { choices = {}, store = null, rebuild } = backedUp ?? prepared ?? {}
+    const world = await request.operations.openWorld('write')
+    const run = await recover(
+      { scenario: request.scenario, choices, onEvent },
+      {
+        ...onOpenWorld(request.operations, { ...world, settings: { ...world.settings, ...(rebuild && { rebuild }) } }),
+        stores: toOnlyStore(store),
+        readHealthyAt: async () => healthy.takenAt,
+      },
     )
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
@@ -212,32 +222,16 @@ const assessLedgerLoss = async (
   }
 }
 
-/**
- * Runs the recovery. Appends the times of its phases to `phases`, and the events of its finished steps to `settled`.
- */
-const executeRunWithPhases = <Options>(
-  deps: RunDeps<Options>,
-  phases: { name: string; seconds: number }[],
-  settled: RunEvent[],
-): Promise<RunResult> => {
-  const events = (event: RunEvent): void => {
-    if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
-    if (event.type === 'step.settled') settled.push(event)
-    deps.events(event)
-  }
-  return executeRun({ ...deps, events })
-}
-
-type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose' | 'interrupt'>
+type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'interrupt'>
 
 /** Diagnoses until `isFinal` is true or the time is up. Returns the last survey with its diagnosis. */
 const pollDiagnosis = (
-  { observe, ports, diagnose, interrupt: { signal } }: DiagnosisDeps,
+  { observe, ports, interrupt: { signal } }: DiagnosisDeps,
   isFinal: (diagnosis: Diagnosis) => boolean,
 ) => {
   const read = async () => {
     const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
-    return { survey, diagnosis: diagnose(survey) }
+    return { survey, diagnosis: diagnoseCluster(survey) }
   }
   return poll(ports.clock, read, {
     until: ({ diagnosis }) => isFinal(diagnosis),
@@ -270,9 +264,9 @@ const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<SurveyWith<'broker
  * Diagnoses until the verdict shows a failure. If that is not the expected failure, it waits a little longer, because
  * the first symptoms can differ. For example, a quorum counts as lost while it elects a new leader.
  */
-const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<DrillDiagnoses> => {
+const waitForVerdict = async ({ deps, scenario, expects }: DrillRequest): Promise<DrillDiagnoses> => {
   const { clock } = deps.ports
-  const expected = expects?.verdict ?? deps.scenario.verdict
+  const expected = expects?.verdict ?? scenario.verdict
   // The result has the `first` diagnosis that showed a failure, and the last one as `got`.
   let first: Diagnosis | undefined
   let settlingSince: Instant | null = null

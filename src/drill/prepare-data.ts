@@ -4,14 +4,13 @@
 // The topic is the drill's ledger, whose acknowledged records must all survive. A consumer group commits offsets at its
 // middle, and both are backed up. After the fault, one more backup is made, as a schedule would do in a real incident.
 // So the recovery must not simply take the newest backup.
-import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
-import type { RecoveryOptions } from '../scenarios/scenario.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import type { DrillLedger } from './ledger.ts'
 import { type BackedUpDrill, createDrillBackup, DRILL_SURVEY_TIMEOUT_MS, type DrillBackups } from './prepare.ts'
+import type { DrillDeps } from './report.ts'
 
 const DRILL_GROUP = '__kdr_drill_readers'
 
@@ -20,13 +19,13 @@ const RECORDS_AFTER_FAULT = 10
 
 /** Returns the function that the drill calls before the fault, to commit the offsets and make the backups. */
 export const prepareDataDrill =
-  (deps: RunDeps<RecoveryOptions>, backups: DrillBackups, subject: 'topic' | 'offsets') =>
-  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
+  (deps: DrillDeps, backups: DrillBackups, subject: 'topic' | 'offsets') =>
+  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill> => {
     const { clock, kafka, backup } = deps.ports
     const { signal } = deps.interrupt
     const { topic } = ledger
     const [store] = backups.stores
-    const backUp = (type: 'full' | 'auto') => createDrillBackup(deps, backups, { type, topics: ['*', topic], store })
+    const backUp = (type: 'full' | 'auto') => createDrillBackup(deps, { type, topics: ['*', topic], store })
 
     const listPartitions = async () =>
       ((await backup.topics([topic], signal)).topics[0]?.partitions ?? []).map(({ partition }) => ({
@@ -54,7 +53,8 @@ export const prepareDataDrill =
     const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
     const data = { store: store.location, name: subject === 'topic' ? topic : DRILL_GROUP, backup: null, toTime: null }
     return {
-      deps: { ...deps, options: { ...deps.options, data } },
+      choices: { data },
+      store,
       before,
       victim: { topic, group: DRILL_GROUP },
       afterFault: async () => {

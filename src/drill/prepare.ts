@@ -8,7 +8,6 @@ import { serializeSchemaManifest } from '../backup/format/schema-manifest.ts'
 import { openVerifiedChain } from '../backup/read/chain.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
 import { writeSavedSurvey } from '../backup/saved-surveys.ts'
-import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import { joinTruncated } from '../judgement/findings.ts'
 import { explainUnread, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
@@ -21,14 +20,17 @@ import {
   type SchemaVersion,
 } from '../model/schema-registry.ts'
 import type { Survey } from '../model/survey.ts'
+import type { RecoveryChoices } from '../operations/requests.ts'
+import { formatStoreLockHolder, type World } from '../operations/world.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
 import type { FaultVictim } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
-import type { RebuildOptions, RecoveryOptions } from '../scenarios/scenario.ts'
 import { exportSchemas } from '../survey/export-schemas.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Millis, seconds } from '../units.ts'
+import { VERSION } from '../version.ts'
 import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
+import type { DrillDeps } from './report.ts'
 
 const ORDERS_SUBJECT = `${DRILL_TOPIC}-value`
 /**
@@ -97,7 +99,7 @@ const encodeWireFormat = (id: number, ...data: readonly number[]): Buffer => {
 
 /** Registers the drill's schemas, unless the registry already has subjects, as it does after an earlier drill. */
 const registerDrillSchemas = async (
-  { ports, write: { registry } }: RunDeps<RecoveryOptions>,
+  { ports, write: { registry } }: DrillDeps,
   url: string,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -114,7 +116,7 @@ const registerDrillSchemas = async (
 
 /** Creates a topic with two records that use the drill's schemas, unless it already exists. */
 const sendRecords = async (
-  { ports, write: { probe } }: RunDeps<RecoveryOptions>,
+  { ports, write: { probe } }: DrillDeps,
   healthy: SurveyWith<'brokers'>,
   signal: AbortSignal,
 ): Promise<void> => {
@@ -142,7 +144,7 @@ const sendRecords = async (
  * timeout.
  */
 const exportWhenComplete = async (
-  { ports }: RunDeps<RecoveryOptions>,
+  { ports }: DrillDeps,
   view: RegistryView,
   healthy: SurveyWith<'brokers'>,
   signal: AbortSignal,
@@ -160,9 +162,13 @@ const exportWhenComplete = async (
   })
 }
 
-export interface PreparedDrill<O> {
-  /** The dependencies for the recovery, with options that point to the prepared data. */
-  readonly deps: RunDeps<O>
+export interface PreparedDrill {
+  /** What an operator would tell the recovery. */
+  readonly choices: RecoveryChoices
+  /** The store with the backups for the recovery. */
+  readonly store?: BackupStore
+  /** What the configuration of the cluster would say about its rebuild. */
+  readonly rebuild?: World['settings']['rebuild']
   clear(signal: AbortSignal): Promise<void>
 }
 
@@ -172,8 +178,8 @@ export interface PreparedDrill<O> {
  * file for the run and returns its path. Throws `nothing-to-break` if the cluster has no Schema Registry.
  */
 export const prepareDrillSchemas =
-  (deps: RunDeps<RecoveryOptions>, saveFile: (name: string, text: string) => string) =>
-  async (healthy: SurveyWith<'brokers'>): Promise<PreparedDrill<RecoveryOptions>> => {
+  (deps: DrillDeps, saveFile: (name: string, text: string) => string) =>
+  async (healthy: SurveyWith<'brokers'>): Promise<PreparedDrill> => {
     const { signal } = deps.interrupt
     if (!healthy.registry.known)
       throw new KdrError(explainUnread(healthy, 'registry').unknown, { code: 'not-seen', exit: 'unknown' })
@@ -191,7 +197,7 @@ export const prepareDrillSchemas =
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
 
     return {
-      deps: { ...deps, options: { ...deps.options, schemas } },
+      choices: { schemas },
       clear: (deadline) => deps.write.probe.deleteTopic(DRILL_TOPIC, deadline),
     }
   }
@@ -215,7 +221,7 @@ export interface DrillApplication {
 export interface DrillBackups {
   /** Each store has every backup. The recovery reads the first store. */
   readonly stores: readonly [BackupStore, ...BackupStore[]]
-  readonly kdrVersion: string
+
   readonly application: DrillApplication | null
   /** The files to rebuild the cluster from; empty if the platform has them. */
   readonly deployment: readonly string[]
@@ -230,18 +236,27 @@ export const DRILL_BACKUP_OPTIONS = {
   bytesPerSecond: null,
   rack: null,
   parallel: 4,
+  kdrVersion: VERSION,
 } as const
 
-/** Returns the options with which a rebuild starts the drill's application and sends it a test event. */
-export const toRebuildOptions = (
-  application: DrillApplication | null,
-): Pick<RebuildOptions, 'applications' | 'event'> => {
-  if (application === null) return { applications: [], event: null }
-  const { name, url, topic } = application
-  return { applications: [{ name, health: [`${url}/health`] }], event: { url: `${url}/events`, topic } }
-}
+/**
+ * Returns what a rebuild is told. It chooses its backup itself, as in an incident. It starts the drill's application,
+ * and sends it a test event.
+ */
+export const planRebuild = (
+  { stores: [store], application: app, deployment }: DrillBackups,
+  topics: readonly string[],
+): Omit<PreparedDrill, 'clear'> => ({
+  choices: { restore: { ...DEFAULT_RESTORE_OPTIONS, topics } },
+  store,
+  rebuild: {
+    deployment,
+    applications: app === null ? [] : [{ name: app.name, health: [`${app.url}/health`] }],
+    event: app && { url: `${app.url}/events`, topic: app.topic },
+  },
+})
 
-export interface BackedUpDrill<O> extends PreparedDrill<O> {
+export interface BackedUpDrill extends PreparedDrill {
   /** A snapshot of the cluster's offsets after the last write, as `kdr assess --save` would take it. */
   readonly before: SavedSurvey
   /** The topic and the group that the fault hits. */
@@ -256,21 +271,11 @@ export interface BackedUpDrill<O> extends PreparedDrill<O> {
  * Makes one backup and returns its name. Throws `backup-incomplete` if it lacks records, which would spoil the drill.
  */
 export const createDrillBackup = async (
-  {
-    ports: { clock, kafka, backup },
-    interrupt,
-    actor: { user, host, pid },
-  }: Pick<RunDeps<never>, 'ports' | 'interrupt' | 'actor'>,
-  { kdrVersion }: Pick<DrillBackups, 'kdrVersion'>,
+  { ports: { clock, kafka, backup }, interrupt, actor }: Pick<DrillDeps, 'ports' | 'interrupt' | 'actor'>,
+
   { type, topics, store }: Pick<CreateBackupOptions, 'type' | 'topics'> & { readonly store: BackupStore },
 ): Promise<string> => {
-  const options: CreateBackupOptions = {
-    type,
-    topics,
-    ...DRILL_BACKUP_OPTIONS,
-    kdrVersion,
-    holder: `${user}@${host}, process ${pid}`,
-  }
+  const options: CreateBackupOptions = { type, topics, ...DRILL_BACKUP_OPTIONS, holder: formatStoreLockHolder(actor) }
 
   const created = await createBackup(
     options,
@@ -289,8 +294,9 @@ export const createDrillBackup = async (
 
 /** Returns the function that the drill calls before the fault, to make the backups and then stop the ledger. */
 export const createDrillBackups =
-  (deps: RunDeps<RecoveryOptions>, { stores, kdrVersion, application, deployment, remove }: DrillBackups) =>
-  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill<RecoveryOptions>> => {
+  (deps: DrillDeps, backups: DrillBackups) =>
+  async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill> => {
+    const { stores } = backups
     const [store, ...otherStores] = stores
     const { clock } = deps.ports
     const { signal } = deps.interrupt
@@ -298,12 +304,12 @@ export const createDrillBackups =
     // The ledger is one of kdr's internal topics, which `*` does not match. So it has to be named.
     const topics = ['*', ledger.topic]
     const backUp = (type: CreateBackupOptions['type'], into: BackupStore) =>
-      createDrillBackup(deps, { kdrVersion }, { type, topics, store: into })
+      createDrillBackup(deps, { type, topics, store: into })
     for (const each of stores) await backUp('full', each)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
     ledger.markBackupStart()
 
-    const name = await backUp('incremental', store)
+    await backUp('incremental', store)
     // The recovery reads only the first store, so this checks that the others are readable.
     for (const copy of otherStores)
       await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
@@ -315,11 +321,5 @@ export const createDrillBackups =
 
     const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
     for (const each of stores) await writeSavedSurvey(each, before, signal)
-    const rebuild = {
-      ...toRebuildOptions(application),
-      deployment,
-      goneNodes: [],
-      backup: { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name },
-    }
-    return { deps: { ...deps, options: { ...deps.options, rebuild } }, before, clear: () => remove() }
+    return { ...planRebuild(backups, topics), before, clear: () => backups.remove() }
   }

@@ -6,16 +6,13 @@
 import { runProtector } from '../backup/protect/protector.ts'
 import { completeProtectSchedule, type ProtectEvent, ProtectStatus } from '../backup/protect/status.ts'
 import { findBackup } from '../backup/read/catalog.ts'
-import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
 import { writeSavedSurvey } from '../backup/saved-surveys.ts'
-import type { RunDeps } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
 import { advise, kdr, type Message } from '../model/advice.ts'
 import { nameCommand } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
 import { suppressUnhandledRejection } from '../ports/async.ts'
 import { poll } from '../ports/retry.ts'
-import type { RecoveryOptions } from '../scenarios/scenario.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { minutes, parseInstant, seconds } from '../units.ts'
 import type { DrillLedger } from './ledger.ts'
@@ -24,14 +21,15 @@ import {
   DRILL_BACKUP_OPTIONS,
   DRILL_SURVEY_TIMEOUT_MS,
   type DrillBackups,
-  toRebuildOptions,
+  planRebuild,
 } from './prepare.ts'
+import type { DrillDeps } from './report.ts'
 
 /** The drill begins to destroy the cluster this long before the next backup is due. */
 const FAULT_LEAD_MS = seconds(2)
 
 /** Waits for the first incremental backup. Throws `backup-incomplete` if kdr protect makes none. */
-const waitForIncrement = async ({ ports, interrupt: { signal } }: RunDeps<RecoveryOptions>, status: ProtectStatus) => {
+const waitForIncrement = async ({ ports, interrupt: { signal } }: DrillDeps, status: ProtectStatus) => {
   // `status.moment` is the latest moment to which the cluster can be restored, with the backup that has it.
   const read = () => (status.moment?.backup.startsWith('incremental') === true ? status.moment : null)
   const moment = await poll(ports.clock, read, { until: Boolean, every: seconds(0.25), timeout: minutes(3), signal })
@@ -47,11 +45,8 @@ const waitForIncrement = async ({ ports, interrupt: { signal } }: RunDeps<Recove
  * Returns `save`, which the drill calls to start `kdr protect`, and `stop`, which the caller must always call at the
  * end.
  */
-export const createProtectedDrill = (
-  deps: RunDeps<RecoveryOptions>,
-  { stores: [store], kdrVersion, application, deployment, remove }: DrillBackups,
-  log: (line: Message) => void,
-) => {
+export const createProtectedDrill = (deps: DrillDeps, backups: DrillBackups, log: (line: Message) => void) => {
+  const [store] = backups.stores
   const { clock, kafka, backup } = deps.ports
   const { signal } = deps.interrupt
   const stopping = new AbortController()
@@ -67,14 +62,11 @@ export const createProtectedDrill = (
     else if (event.level !== 'detail') log(advise`kdr protect: ${event.text}`)
   }
 
-  const save = async (
-    ledger: DrillLedger,
-    { target: { cluster } }: Survey,
-  ): Promise<BackedUpDrill<RecoveryOptions>> => {
+  const save = async (ledger: DrillLedger, { target: { cluster } }: Survey): Promise<BackedUpDrill> => {
     const [status, schedule] = [new ProtectStatus(clock, onEvent), completeProtectSchedule({})]
     // The ledger is one of kdr's internal topics, which `*` does not match. So it has to be named.
     const topics = ['*', ledger.topic]
-    const options = { ...DRILL_BACKUP_OPTIONS, type: 'auto', topics, kdrVersion, holder: nameCommand('drill') } as const
+    const options = { ...DRILL_BACKUP_OPTIONS, type: 'auto', topics, holder: nameCommand('drill') } as const
     const takeSurvey = (until: AbortSignal) =>
       takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, until)
     const ports = { backup, kafka, schemas: async () => null, store, clock }
@@ -97,19 +89,14 @@ export const createProtectedDrill = (
     const before = await takeSurvey(signal)
     await writeSavedSurvey(store, before, signal)
 
-    // Choose the backup to restore only after the cluster has died, because only then is the last backup known.
+    // The last backup is known only after the cluster has died.
     const afterFault = async (): Promise<void> => {
       await ledger.stop()
-      const { name, date } = await findBackup(store, 'latest', signal)
+      const { date } = await findBackup(store, 'latest', signal)
       ledger.markBackupStart(parseInstant(date))
-      const restore = { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name }
-      const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: restore }
-      // The drill reads `deps` only after this function has run.
-      backedUp.deps = { ...deps, options: { ...deps.options, rebuild } }
     }
 
-    const backedUp = { deps, before, afterFault, clear: () => stop().then(remove) }
-    return backedUp
+    return { ...planRebuild(backups, topics), before, afterFault, clear: () => stop().then(backups.remove) }
   }
 
   return { save, stop }

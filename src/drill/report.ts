@@ -1,6 +1,5 @@
 // Builds and stores the report of a drill. A drill writes records to a test topic (the ledger). It passes if the
 // diagnosis and the outcome are the expected ones, and no acknowledged record is lost unless that loss was accepted.
-
 import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
 import { compact } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
@@ -13,6 +12,7 @@ import { type Diagnosis, findBrokerById, type Survey, type Verdict } from '../mo
 import { nameOutcome } from '../model/verdict.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
+import type { Scenario } from '../scenarios/scenario.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
 import type { LedgerScore } from './ledger.ts'
 
@@ -53,8 +53,15 @@ export interface DrillDiagnoses {
   readonly got: Diagnosis
 }
 
-export interface DrillSetup<Options> {
-  readonly deps: RunDeps<Options>
+/** What a drill itself works with, before and after its recovery. */
+export type DrillDeps = Pick<
+  RunDeps<never>,
+  'ports' | 'write' | 'observe' | 'interrupt' | 'actor' | 'store' | 'redact' | 'selection'
+>
+
+export interface DrillSetup {
+  readonly deps: DrillDeps
+  readonly scenario: Scenario
   readonly fault: Fault
   readonly kafka: string
   /**
@@ -121,11 +128,11 @@ const listLossProblems = (
 }
 
 /** Compares the diagnosis, the outcome and the ledger with what the drill expects, and builds the report. */
-export const buildDrillReport = <Options>(
-  { deps, fault, kafka, expects }: DrillSetup<Options>,
+export const buildDrillReport = (
+  { deps, scenario, fault, kafka, expects }: DrillSetup,
   { healthy, broken, diagnoses: { first, got }, run, score, lost, phases, findings = [] }: DrillResults,
 ): DrillReport => {
-  const expected = expects?.verdict ?? deps.scenario.verdict
+  const expected = expects?.verdict ?? scenario.verdict
   const expectedOutcome = expects?.outcome ?? 'recovered'
   const diagnosedNodes = listKnownValues(got.brokers.flatMap((id) => findBrokerById(healthy, id)?.member ?? []))
   const isDiagnosisRight = got.verdict === expected && diagnosedNodes.every((node) => broken.includes(node))
@@ -145,7 +152,7 @@ export const buildDrillReport = <Options>(
 
   return {
     schema: 'kdr/drill/1',
-    scenario: deps.scenario.id,
+    scenario: scenario.id,
     platform: deps.ports.platform.kind,
     kafka,
     fault,

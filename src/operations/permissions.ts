@@ -1,7 +1,5 @@
 // Checks kdr's permissions on the platform, such as Kubernetes, before a recovery begins. Otherwise a missing
 // permission could stop the recovery half-way.
-
-import { splitLines } from '../cli/output/text.ts'
 import { compact, groupBy } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../judgement/kubernetes.ts'
@@ -132,7 +130,7 @@ export const requireJobPermissions = async (
   const lines = [
     `kdr may not run Jobs beside ${cluster}: ${formatMissingPermissions(missing)}`,
     'This Role grants it:',
-    ...splitLines(renderMissingRoles(missing)),
+    ...renderMissingRoles(missing).trimEnd().split('\n'),
   ]
   const hint =
     'ask an administrator to apply it and to bind it: ' +

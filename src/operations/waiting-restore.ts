@@ -1,6 +1,5 @@
 // Finds the latest restore of a cluster, for the advice of other commands. It may wait for a resume, which cannot work
 // while a broker or the quorum is down, or it may be abandoned.
-
 import { RESTORE_KINDS } from '../backup/restore/restore-run.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../engine/incident.ts'
 import { readAdvice } from '../engine/old-journals.ts'

@@ -1,13 +1,11 @@
-// Defines `World`, which is an opened cluster as a command gets it. It has the ports, the function `observe`, and the
-// cluster's lock. `observe` takes a survey.
-//
-// The type has its own file, so that world.ts need not load the large compose-world.ts until it opens a cluster.
-
-import type { ChosenCluster } from '../cli/wiring/cluster-names.ts'
+// Defines what an operation works on: an opened cluster (`World`), an opened pair, and kdr's state on this machine.
+import type { ClusterSettings } from '../config/load.ts'
 import type { PlatformLocation } from '../model/location.ts'
 import type { ClusterNode } from '../model/node.ts'
-import type { RunLock } from '../ports/run-store.ts'
-import type { ReadPorts, WritePorts } from '../ports/world.ts'
+import type { Clock } from '../ports/clock.ts'
+import type { PairPorts } from '../ports/pair.ts'
+import type { RunLock, RunStore } from '../ports/run-store.ts'
+import type { PairSideWriter, ReadPorts, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 
@@ -29,3 +27,31 @@ export interface World extends ChosenCluster {
   readonly lock: RunLock
   close(): Promise<void>
 }
+
+export interface ChosenCluster {
+  readonly name: string
+  /** Where the cluster comes from. `found` means that flags have named it or that kdr has discovered it. */
+  readonly kind: 'config' | 'lab' | 'found'
+  readonly settings: ClusterSettings
+  /** The flags that name it, for printed commands and for a resume. If omitted, they are `--cluster` and its name. */
+  readonly flags?: readonly string[]
+}
+
+export interface PairWorld {
+  readonly ports: PairPorts
+  /** Both opened clusters, keyed by their MirrorMaker aliases. */
+  readonly worlds: Readonly<Record<string, World>>
+  /** The clients that can change each cluster, by alias. Null unless the pair was opened with `write`. */
+  readonly write: Readonly<Record<string, PairSideWriter>> | null
+  close(): Promise<void>
+}
+
+export interface LocalState {
+  readonly store: RunStore
+  readonly clock: Clock
+  readonly actor: { readonly user: string; readonly host: string; readonly pid: number }
+}
+
+/** Returns the name under which this kdr takes the lock of a backup store. */
+export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string =>
+  `${user}@${host}, process ${pid}`

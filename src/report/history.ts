@@ -1,6 +1,5 @@
 // Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
 // journal is reported as unreadable, and kdr never guesses from it.
-
 import { adviseOnSupersededRun, findSupersedingRun } from '../backup/restore/past-restores.ts'
 import { type Abandonment, adviseAfterAbandonment, findAbandonment } from '../engine/abandonment.ts'
 import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
@@ -306,3 +305,7 @@ export const chooseRunToHandOver = (store: RunStore, named: string | undefined, 
     ) ?? findLatestIncident(runs, cluster)
   )
 }
+
+/** Whether the run was started or resumed on another machine. */
+export const isFromColleague = ({ shared, lines }: RunSummary): boolean =>
+  Boolean(shared?.copy) || lines.some((line) => line.type === 'run.resumed' && line.copy !== undefined)

@@ -3,7 +3,6 @@
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { formatAssessment } from '../../src/cli/commands/assess/output.ts'
 import { formatBackupList, toBackupListRow } from '../../src/cli/commands/backup/output.ts'
-import { createRestoreReporter } from '../../src/cli/commands/backup/restore/restore.ts'
 import {
   checkBrokersReachable,
   checkPlatformVisible,
@@ -12,9 +11,11 @@ import {
 import { printDoctorReport } from '../../src/cli/commands/doctor/doctor.ts'
 import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
 import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
+import type { RunResultReport } from '../../src/cli/output/renderers.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
-import type { RunResultReport } from '../../src/cli/run/session.ts'
+import { createPairReporter } from '../../src/cli/run/pair-report.ts'
+import { createRestoreReporter } from '../../src/cli/run/restore-report.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
@@ -22,7 +23,6 @@ import type { ExitName } from '../../src/errors.ts'
 import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
-import { createPairReporter } from '../../src/operations/move/prepare.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'

@@ -1,6 +1,5 @@
 // What kdr 0.5.0 wrote opens in this one, whole. The folder `store` comes from Kafka 4.3; 0.5.0 wrote the other samples
 // on its simulated cluster. With KDR_KILLS=all, the journals are cut at many more lines.
-
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
@@ -8,10 +7,10 @@ import { createArchiveKeyring } from '../../src/backup/format/encryption.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { listVerifications } from '../../src/backup/verify/results.ts'
-import { resolveBackupName } from '../../src/cli/wiring/backup-store.ts'
 import { listStoredBackupDrills } from '../../src/drill/backup/report.ts'
 import { executeRun } from '../../src/engine/runner.ts'
 import { hasLoadModeConfigs } from '../../src/model/contents.ts'
+import { resolveBackupName } from '../../src/operations/backup-names.ts'
 import { parseInstant, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'

@@ -5,7 +5,7 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
 import { afterAll, beforeAll, vi } from 'vitest'
-import type { ChosenCluster } from '../../src/cli/wiring/cluster-names.ts'
+import type { ChosenCluster } from '../../src/operations/world.ts'
 import { createTestFolder } from '../helpers/temp-folder.ts'
 
 const COMPOSE_WORLD = '../../src/cli/wiring/compose-world.ts'

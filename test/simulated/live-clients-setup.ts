@@ -1,7 +1,6 @@
 // A lost cluster whose clients come back during its recovery, at the steps that a test chooses.
 import { expect } from 'vitest'
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
-import { addConfirmations, listRepeatableFlags } from '../../src/cli/commands/runs/repeated-flags.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver, RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
@@ -10,6 +9,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { Survey } from '../../src/model/survey.ts'
+import { confirmStoppedConnect } from '../../src/operations/recover/options.ts'
 import type { RunStore } from '../../src/ports/run-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild, openLostCluster } from './complete-loss-setup.ts'
@@ -95,7 +95,7 @@ export const openLiveLoss = async (options: Partial<SimulationOptions> = {}) => 
       const result: RunResult = await executeRun(
         { ...deps, observe, write: { ...deps.write, restore: { ...restore, produceRaw } } },
         resume,
-        (options) => addConfirmations(options, resumeFlags, listRepeatableFlags({})),
+        resumeFlags.includes('--connect-stopped') ? confirmStoppedConnect : undefined,
       )
       const { lines } = readJournal(deps.store.find(result.run))
       return {

@@ -37,7 +37,7 @@ const BESIDE: Readonly<Record<string, readonly string[]>> = {
 const ALSO: Readonly<Record<string, readonly string[]>> = {
   'cli/wiring': ['adapters', 'lab', 'config'],
   cli: ['cli/wiring', 'config'],
-  operations: ['cli', 'cli/wiring', 'config', 'drill'],
+  operations: ['config'],
 }
 
 /** Packages, and the parts of Node that touch the machine, by the layers that may load them. */
@@ -46,7 +46,7 @@ const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^(kafkajs|execa|@kubernetes\/.*|dockerode|@(aws-sdk|azure|googleapis)\/.*|ws)(\/|$)/, ['adapters', 'lab']],
   [
     /^node:(fs|fs\/promises|net|tls|child_process|os|timers|timers\/promises|process)$/,
-    ['cli', 'cli/wiring', 'operations', 'config', 'adapters', 'lab', 'backup'],
+    ['cli', 'cli/wiring', 'config', 'adapters', 'lab', 'backup'],
   ],
 ]
 

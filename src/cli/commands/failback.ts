@@ -1,10 +1,11 @@
 // kdr failback [pair]: moves the clients back from the standby cluster to the primary, after a failover. The command
 // also recovers the stranded records.
+import { pick } from '../../collections.ts'
 import type { ExitName } from '../../errors.ts'
-import { runPairMove } from '../../operations/move/prepare.ts'
+import { move } from '../../operations/move/move.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
-import { selectPair } from '../wiring/pair.ts'
+import { openOperationPorts } from '../run/ports.ts'
 
 export const spec = defineCommand({
   arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
@@ -24,11 +25,6 @@ export const spec = defineCommand({
 })
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const { replay, dryRun } = invocation.options
-  return runPairMove(
-    invocation,
-    await selectPair(invocation, invocation.args[0]),
-    { kind: 'failback', replay },
-    { dryRun },
-  )
+  const request = { ...pick(invocation.options, ['replay', 'dryRun', 'takeOver']), pair: invocation.args[0] }
+  return (await move({ ...request, move: 'failback' }, await openOperationPorts(invocation))).exit
 }

@@ -1,9 +1,10 @@
 // kdr failover [pair]: moves the clients from a primary cluster to its standby, either because the primary is lost or
 // as a planned switch. To "fence" the primary means to block writes to it.
 import { type ExitName, usageError } from '../../errors.ts'
-import { runPairMove } from '../../operations/move/prepare.ts'
+import { move } from '../../operations/move/move.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
+import { openOperationPorts } from '../run/ports.ts'
 import { selectPair } from '../wiring/pair.ts'
 
 export const spec = defineCommand({
@@ -26,12 +27,13 @@ export const spec = defineCommand({
 })
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const { planned, dryRun, unfenced } = invocation.options
+  const { planned, dryRun, takeOver, unfenced } = invocation.options
   const settings = await selectPair(invocation, invocation.args[0])
   if (unfenced !== undefined && (planned || unfenced !== settings.primary.cluster))
     throw usageError(
       planned ? 'a planned move always fences the primary' : `the primary of ${settings.name} is not ${unfenced}`,
       planned ? 'remove --unfenced' : `--unfenced ${settings.primary.cluster}`,
     )
-  return runPairMove(invocation, settings, { kind: planned ? 'failover-planned' : 'failover' }, { dryRun })
+  const kind = planned ? 'failover-planned' : 'failover'
+  return (await move({ move: kind, pair: settings.name, dryRun, takeOver }, await openOperationPorts(invocation))).exit
 }

@@ -2,7 +2,6 @@
 // a cluster, the commands have the names of its nodes. With --offline, the page is a checklist for paper.
 //
 // This file gathers the facts for the page, and show-page.ts renders it.
-
 import { withOwnSteps } from '../../engine/own-steps/placement.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, KdrError, onCode, usageError } from '../../errors.ts'
@@ -11,7 +10,10 @@ import { valueForDisplay } from '../../model/known.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand } from '../../model/survey.ts'
-import { withPairRun } from '../../operations/move/prepare.ts'
+import { openMove } from '../../operations/move/prepare.ts'
+import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../operations/recover/options.ts'
+import type { ScenarioChoices } from '../../operations/requests.ts'
+import { withRunScope } from '../../operations/run.ts'
 import type { World } from '../../operations/world.ts'
 import type { PairSide } from '../../ports/pair.ts'
 import { ANY_SITE, buildPlainKafkaCommand, describeSite, type PageSite } from '../../scenarios/by-hand/site.ts'
@@ -24,15 +26,9 @@ import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.t
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
 import { openOwnSteps, openOwnStepsOffline } from '../run/own-steps.ts'
-import {
-  buildScenarioOptions,
-  resolveScenario,
-  type ScenarioFlagValues,
-  validateScenarioFlags,
-  withClusterTitle,
-} from '../run/scenario.ts'
+import { openOperationPorts } from '../run/ports.ts'
+import { validateScenarioFlags } from '../run/scenario.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
-import { openPair, selectPair } from '../wiring/pair.ts'
 import { surveyAllAspects, withWorld } from '../wiring/world.ts'
 import { renderRunbookPage } from './show-page.ts'
 
@@ -53,7 +49,7 @@ export const spec = defineCommand({
   formats: ['text'],
 })
 
-type ShowInvocation = Invocation<CommonOptions & ScenarioFlagValues>
+type ShowInvocation = Invocation<CommonOptions & ScenarioChoices>
 type OwnStepLookup = (runbook: string) => readonly OwnStep[]
 
 /** Returns the fields that every page has. `parts` are the runbook's tasks together with the team's own steps. */
@@ -87,10 +83,8 @@ const renderOfflinePairPage = async (invocation: Invocation, kind: PairRunKind):
 
 /** Renders the page of a failover or failback, filled in for the clusters of the pair. */
 const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairRunKind): Promise<string> => {
-  const pair = await openPair(invocation, await selectPair(invocation), 'read')
-  const dryRun = { ...invocation, options: { ...invocation.options, dryRun: true } }
-
-  return withPairRun(dryRun, pair, { kind }, async ({ world, scenario: runbook, options }) => {
+  return withRunScope(await openOperationPorts(invocation), { dryRun: true }, async (scope) => {
+    const { pair, world, runbook, options } = await openMove(scope, { move: kind, pair: undefined })
     const { signal } = invocation.interruption
     const toSide = async ({ cluster, ports: { platform, clock } }: PairSide): Promise<PageSide> => {
       // List the nodes first, because the printed Kafka commands run on one of the listed brokers. Ignore a failure:
@@ -113,7 +107,7 @@ const renderPairPage = async (invocation: InvocationOf<typeof spec>, kind: PairR
       },
       notes: world.settings.notes,
     })
-  }).finally(pair.close)
+  })
 }
 
 const SUBJECT_ARGUMENTS = { topic: ['TOPIC'], group: ['--group', 'GROUP'] } as const
@@ -133,11 +127,16 @@ const describeRecovery = async (
 })
 
 /** Renders the page of a scenario, filled in for this cluster. Throws `nothing-seen` if kdr sees too little of it. */
-const renderClusterPage = async (invocation: ShowInvocation, world: World, scenario: Scenario): Promise<string> => {
+const renderClusterPage = async (
+  invocation: Invocation,
+  world: World,
+  scenario: Scenario,
+  choices: ScenarioChoices,
+): Promise<string> => {
   const survey = await surveyAllAspects(world, invocation.interruption.signal)
   const downBrokers = diagnoseCluster(survey).brokers
   const isAboutOneBroker = 'broker' in scenario.flags
-  const broker = isAboutOneBroker ? (invocation.options.broker ?? downBrokers[0] ?? null) : null
+  const broker = isAboutOneBroker ? (choices.broker ?? downBrokers[0] ?? null) : null
   // The example is the survey as it would look after this scenario's failure.
   const example = scenario.example(survey, broker)
   if (example === null)
@@ -157,10 +156,7 @@ const renderClusterPage = async (invocation: ShowInvocation, world: World, scena
   const isKafkaOnly = world.settings.platform.kind === 'none'
   // The title and symptoms of a lost quorum name ZooKeeper, so that scenario has other ones for KRaft.
   const runbook = await loadRunbook(isKraft ? withClusterTitle(scenario, world) : scenario)
-  const options = buildScenarioOptions(world.settings, {
-    ...invocation.options,
-    ...(broker === null ? {} : { broker }),
-  })
+  const options = buildScenarioOptions(world.settings, { ...choices, ...(broker === null ? {} : { broker }) })
   return renderRunbookPage({
     ...describeRunbook(invocation, runbook, options, await openOwnSteps(invocation, world)),
     ...(await describeRecovery(scenario, fillIns, nameNextCommand(['recover', scenario.id], survey))),
@@ -218,7 +214,10 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const scenario = resolveScenario(id)
   validateScenarioFlags(scenario, options)
   if (options.offline) print(await renderOfflinePage(invocation, scenario))
-  else await withWorld(invocation, 'read', async (world) => print(await renderClusterPage(invocation, world, scenario)))
+  else
+    await withWorld(invocation, 'read', async (world) =>
+      print(await renderClusterPage(invocation, world, scenario, invocation.options)),
+    )
   return 'ok'
 }
 
@@ -227,10 +226,15 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
  * It falls back to the offline checklist if the cluster cannot be read. It always ends by throwing `no-platform`,
  * because nothing was recovered.
  */
-export const printManualRecovery = async (invocation: Invocation, world: World, scenario: Scenario): Promise<never> => {
+export const printManualRecovery = async (
+  invocation: Invocation,
+  world: World,
+  scenario: Scenario,
+  choices: ScenarioChoices = {},
+): Promise<never> => {
   const { terminal } = invocation
   if (terminal.format === 'text') {
-    const page = await renderClusterPage(invocation, world, scenario).catch(onCode(null, 'nothing-seen'))
+    const page = await renderClusterPage(invocation, world, scenario, choices).catch(onCode(null, 'nothing-seen'))
     terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, scenario, true)), terminal), '')
   }
   throw noPlatformError(world.name, advise`do the steps by hand, then run ${kdr('diagnose')}`)

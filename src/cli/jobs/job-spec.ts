@@ -1,6 +1,5 @@
 // Builds the manifest of a Kubernetes Job that runs one kdr command, for --in-cluster and for CronJobs. This file also
 // has the flags of --in-cluster, and the function with which a worker (one pod of such a Job) finds out its number.
-
 import type { BackupWorker } from '../../backup/shards/worker.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import { type BucketScheme, parseBucketLocation } from '../../config/backup.ts'
@@ -9,12 +8,12 @@ import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatKubectlAt, type KubectlPlace, type PlatformLocation } from '../../model/location.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import { KDR_CONTAINER_NAME, type NamespacePolicy } from '../../ports/workers.ts'
 import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
-import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { buildPodConfig, formatYamlDocuments, type PodConfig, readClusterSections, readPodPairs } from './pod-config.ts'
 import { listPodLoginWarnings } from './pod-login.ts'
 import { buildJobPodMetadata, choosePodPolicy, POD_POLICY_FLAGS, type PodPolicy } from './pod-policy.ts'

@@ -9,8 +9,9 @@ import { resolveConfigPath } from '../../config/references.ts'
 import { mergeRebuildLogin } from '../../config/resolve-cluster.ts'
 import type { ClusterSection } from '../../config/schema.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
-import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
+import { buildConfigRequest } from '../wiring/cluster-names.ts'
 
 const require = createRequire(import.meta.url)
 

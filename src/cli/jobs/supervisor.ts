@@ -3,12 +3,12 @@
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import { requireJobPermissions } from '../../operations/permissions.ts'
+import type { ChosenCluster, LocalState } from '../../operations/world.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
-import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { locatePlatform } from '../wiring/location.ts'
 import { abortAfter } from '../wiring/timeouts.ts'
-import { type LocalState, openClusterJobRunner, openLocalState } from '../wiring/world.ts'
+import { openClusterJobRunner, openLocalState } from '../wiring/world.ts'
 import {
   type CoordinatorLock,
   followJobToResult,

@@ -4,6 +4,9 @@
 // A terminal and a log get the same lines (see checklist.ts), and differ only in how they show progress. Renderers need
 // not know whether a question is waiting, because screen.ts keeps the question below all other output.
 import type { EventSink, RunEvent } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import type { Runbook } from '../../engine/step/runbook.ts'
+import type { OwnStep } from '../../model/own-steps.ts'
 import { formatInstant, type Instant, type Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { Checklist } from './checklist.ts'
@@ -117,4 +120,17 @@ export const createLogRenderer = (
   }
 
   return { sink, note, close: () => clearInterval(timer) }
+}
+
+/** Output that a command adds to the result of its run. */
+export interface RunResultReport {
+  readonly sink: EventSink
+  /** The document for `--output json`, based on the one that every run has. */
+  json(run: Readonly<Record<string, unknown>>): unknown
+  /** Lines for a person, printed before the result. */
+  lines(): readonly string[]
+  /** Wraps the runbook, to see what no event reports. */
+  watch?<Options>(runbook: Runbook<Options>): Runbook<Options>
+  /** Is called with the result of a real run. */
+  end?(result: RunResult, ownSteps: readonly OwnStep[]): void
 }

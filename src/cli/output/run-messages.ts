@@ -1,15 +1,13 @@
 // Builds the sentences about a run that several outputs share: its time against the target, its progress, and its
 // ending with the outcome, the loss and the next command.
-
 import { compact } from '../../collections.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { readAdvice, readLoss, readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES } from '../../errors.ts'
-import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../../model/advice.ts'
+import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../../model/advice.ts'
 import type { PlainWord } from '../../model/evidence.ts'
 import { formatAcksLimit, formatLostRecords, isLossFound } from '../../model/loss.ts'
-import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
 import {
   type FollowUp,
   formatFollowUp,
@@ -18,6 +16,7 @@ import {
   listShownFollowUps,
   SIGNAL_EXITS,
 } from '../../model/verdict.ts'
+import { formatResumeCommand } from '../../operations/resume-command.ts'
 import type { Notifier } from '../../ports/services.ts'
 import {
   capitalizeSentence,
@@ -132,36 +131,6 @@ const formatRpoTarget = ({
 export const formatRunObjectives = (started: RunEventOfType<'run.started'>, verbose = false): string => {
   const targets = `RTO ${formatDurationSeconds(started.rtoTargetSeconds)}, RPO ${formatRpoTarget(started)}`
   return compact([targets, verbose && formatPastRtos(started.pastRunsSeconds)]).join('; ')
-}
-
-/**
- * Returns the advice to run `kdr backup prune` again. A prune cannot be resumed, because kdr must decide what to delete
- * from the files that are there now.
- */
-export const formatPruneAgainHint = (store: string): Message =>
-  advise`${kdrNext('backup', 'prune', '--store', store)} makes a new plan`
-
-/** Returns the command that follows the Job of a run, from the run's options, or null if it has no Job. */
-export const getFollowJobCommand = (options: unknown): string | null =>
-  typeof options === 'object' && options !== null && 'follow' in options && typeof options.follow === 'string'
-    ? options.follow
-    : null
-
-/**
- * Returns the command that continues where a run has ended. Only the recovery of a cluster that still exists can be
- * resumed; any other run is begun again.
- */
-export const formatResumeCommand = ({
-  platform,
-  cluster,
-  scenario,
-  run,
-  options,
-}: RunEventOfType<'run.started'>): Message => {
-  // A Job in the cluster and a prune of backups both have the platform `store`. For a prune, `cluster` names the store.
-  if (platform === 'store') return getFollowJobCommand(options) ?? formatPruneAgainHint(cluster)
-  if (platform === 'simulated') return kdr('drill', scenario, '--simulated')
-  return scenario === VERIFY_RUNBOOK_ID ? kdr('verify') : kdr('runs', 'resume', run)
 }
 
 /** Returns the first words of a run's ending, such as `RECOVERED and verified`. */

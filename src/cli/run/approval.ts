@@ -7,7 +7,6 @@
 // - The plan is the list of upcoming changes that is shown above a question.
 //
 // Enter, n, Ctrl-D and a closed terminal all mean No. Ctrl-C interrupts the run.
-
 import { compact } from '../../collections.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { ALL_PARTITIONS, parsePartitionRanges } from '../../engine/accepted-loss.ts'
@@ -59,13 +58,15 @@ export const parseAcceptLossFlag = (text: string): readonly string[] => {
 
 export type ApprovalInvocation = Invocation<ApprovalOptions>
 
-/** An invocation without `--allow`, which has another meaning in a drill. */
-export type SessionInvocation = Invocation<Omit<ApprovalOptions, 'allow'>>
+/** The flags that approve, with the terminal at which they were typed. */
+export type Approving = Pick<ApprovalInvocation, 'argv' | 'terminal' | 'options'>
+/** The same without `--allow`, which has another meaning in a drill. */
+export type SessionInvocation = Pick<Invocation<Omit<ApprovalOptions, 'allow'>>, 'argv' | 'terminal' | 'options'>
 
 /** Reads the approvals that flags give. Throws a usage error for an invalid --accept-loss. */
 export const parseGrants = ({
   options: { allow = [], confirm, acceptLoss = [], unfenced },
-}: ApprovalInvocation): ApprovalGrants => ({
+}: Approving): ApprovalGrants => ({
   allow,
   confirm: confirm ?? null,
   acceptLoss: acceptLoss.flatMap(parseAcceptLossFlag),
@@ -119,7 +120,7 @@ export const canAskOperator = ({ terminal, options }: SessionInvocation): boolea
 const YES_NO_EFFECTS: readonly Effect[] = ['restart', 'change']
 
 /** Returns a note if flags grant effects that the operator must still approve by typing at this terminal. */
-export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly string[] => {
+export const describeIgnoredGrants = (invocation: Approving): readonly string[] => {
   const { allow, confirm, acceptLoss } = parseGrants(invocation)
   const needsTyping =
     confirm !== null || acceptLoss.length > 0 || allow.some((effect) => !YES_NO_EFFECTS.includes(effect))
@@ -388,6 +389,3 @@ export const createPrompter = (deps: PrompterDeps): { readonly approver: Approve
     desk: { by: 'operator', choose: (failure, signal) => askFailureChoice(prompt, failure, signal) },
   }
 }
-
-/** The failure handler of runs without a terminal: a failed task stops the run. */
-export const STOP_ON_FAILURE: FailureHandler = { by: 'policy', choose: async () => ({ choice: 'stop' }) }

@@ -7,11 +7,11 @@ import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import { pinAdvice, toAdviceRecord } from '../../model/advice.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { buildVerdict } from '../../model/verdict.ts'
+import type { LocalState } from '../../operations/world.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
 import type { RunEventOfType } from '../output/run-messages.ts'
 import type { Terminal } from '../terminal.ts'
-import type { LocalState } from '../wiring/world.ts'
 
 type CommandRunStart = Pick<
   RunEventOfType<'run.started'>,

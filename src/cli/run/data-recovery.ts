@@ -1,9 +1,7 @@
 // Supports `kdr recover topic` and `kdr recover offsets`, which recover one topic or one consumer group from backups.
-// It builds their options, opens their backup store, and prints their report. It also has the report of `kdr recover
-// complete-loss`, which lists what was not restored.
-
+// It builds their options and prints their report. It also has the report of `kdr recover complete-loss`, which lists
+// what was not restored.
 import { BACKUPS_STEP_ID } from '../../backup/protect/after-rebuild.ts'
-import { leaseStore, type ReadLeaseOwner } from '../../backup/read/read-leases.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -12,43 +10,21 @@ import { usageError } from '../../errors.ts'
 import { advise, kdr, type Spelt, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { toBackupName } from '../../operations/backup-names.ts'
+import type { BackupStores } from '../../operations/ports.ts'
 import type { Scenario } from '../../scenarios/scenario.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
   type OffsetsReport,
-  type RecoveryStore,
   type TopicReport,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
 import { formatInstant, type Instant, plural } from '../../units.ts'
-import { VERSION } from '../../version.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { AdviceLayout } from '../output/next.ts'
 import { formatLabelledValues, joinWithLimit, wrapListItem, wrapText } from '../output/text.ts'
-import {
-  type ChosenStore,
-  chooseBackupStore,
-  chooseStoreByLocation,
-  isDryRun,
-  loadDecryptionKeys,
-  loadEncryptionKeys,
-  openBackupStore,
-  toBackupName,
-  withoutOutageWait,
-} from '../wiring/backup-store.ts'
-import { formatStoreLockHolder, openLocalState } from '../wiring/world.ts'
-
-/**
- * Opens an existing store with a read lease, which keeps a prune from deleting the backups that kdr is reading. A dry
- * run takes no lease.
- */
-const openLeasedStore = async (invocation: Invocation, chosen: ChosenStore, getOwner?: ReadLeaseOwner) => {
-  const store = await openBackupStore(chosen, { create: false })
-  if (isDryRun(invocation)) return { store }
-  return leaseStore(store, (await openLocalState(invocation.env)).clock, getOwner)
-}
 
 interface DataRecoveryFlags extends CommonOptions {
   readonly group?: string
@@ -66,6 +42,7 @@ const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
 export const buildDataOptions = (
   invocation: Invocation<DataRecoveryFlags>,
   { id, subject }: Scenario,
+  stores: BackupStores,
 ): DataRecoveryOptions => {
   const { group, backup, toTime = null, retainedOnly } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
@@ -81,50 +58,13 @@ export const buildDataOptions = (
       'a time without a zone is local; Z means UTC',
     )
 
-  const { where } = chooseBackupStore(invocation, backup)
+  const { where } = stores.choose(backup)
   return {
     store: where,
     name,
     backup: backup === undefined ? null : toBackupName(backup),
     toTime,
     ...(retainedOnly && { retainedOnly }),
-  }
-}
-
-/**
- * Returns a store that is opened at its first use, and again after a failure. `getOwner` names the run that owns its
- * read lease. `where` is its folder or bucket URL. `waits` says whether to wait for a bucket that stops answering.
- */
-export const createLazyRecoveryStore = (
-  invocation: Invocation,
-  where: string,
-  { create = false, waits = true, getOwner }: { create?: boolean; waits?: boolean; getOwner?: ReadLeaseOwner } = {},
-) => {
-  let opening: Promise<RecoveryStore> | null = null
-  const open = async (): Promise<RecoveryStore> => {
-    const named = chooseStoreByLocation(invocation, where)
-    const chosen = waits ? named : withoutOutageWait(named)
-    return {
-      keyring: await loadDecryptionKeys(chosen),
-      ...(create
-        ? { store: await openBackupStore(chosen, { create }) }
-        : await openLeasedStore(invocation, chosen, getOwner)),
-      saveOptions: async () => ({
-        encryption: await loadEncryptionKeys(chosen),
-        kdrVersion: VERSION,
-        holder: formatStoreLockHolder((await openLocalState(invocation.env)).actor),
-      }),
-    }
-  }
-  return {
-    openStore: (): Promise<RecoveryStore> => {
-      opening ??= open().catch((error: unknown) => {
-        opening = null
-        throw error
-      })
-      return opening
-    },
-    close: async (): Promise<void> => (await opening?.catch(() => null))?.store.close(),
   }
 }
 

@@ -13,6 +13,7 @@ import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { type OwnStep, RUN_ANCHOR } from '../../model/own-steps.ts'
 import { PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { OwnStepExecutor } from '../../ports/services.ts'
 import { outlinePairRunbook } from '../../scenarios/failover.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
@@ -20,12 +21,7 @@ import { buildRestoreRunbook, RESTORE_RUNBOOK_ID, RESTORE_STEPS } from '../../sc
 import { loadRunbook, NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
-import {
-  buildConfigRequest,
-  type ChosenCluster,
-  findConfiguredClusterName,
-  loadCommandConfig,
-} from '../wiring/cluster-names.ts'
+import { buildConfigRequest, findConfiguredClusterName, loadCommandConfig } from '../wiring/cluster-names.ts'
 import { loadOwnStepExecutor } from '../wiring/world.ts'
 
 /** A runbook to which own steps can be added. The first of its `names` is its id, and the others are aliases. */

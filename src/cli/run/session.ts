@@ -1,25 +1,16 @@
-// A session connects one run of the engine to the command line: to the screen, the questions and the JUnit report. It
-// also builds the dependencies that the engine needs, and prints the result. Recoveries, restores, drills, dry runs and
-// resumes all use it.
-//
-// In the code, a dry run is called a rehearsal.
-
-import { compact, pick } from '../../collections.ts'
+// A session connects one run of the engine to the command line: to the screen, the questions, the JUnit report and the
+// operator's colleagues. It also prints the result.
+import { compact, omitUndefined, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
-import type { EventSink, RunEvent } from '../../engine/events.ts'
-import type { RehearsalDeps, RunDeps, RunResult } from '../../engine/interaction.ts'
-import type { Runbook } from '../../engine/step.ts'
-import { EXIT_CODES, type ExitName } from '../../errors.ts'
-import { advise } from '../../model/advice.ts'
+import type { EventSink } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import { EXIT_CODES } from '../../errors.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
-import { listAccessWarnings, requireRecoveryPermissions } from '../../operations/permissions.ts'
-import { createBaselineCapture } from '../../operations/saved-survey.ts'
-import { findWaitingRestore } from '../../operations/waiting-restore.ts'
+import type { RunOperator, RunSession } from '../../operations/ports.ts'
+import type { RunPlan } from '../../operations/requests.ts'
 import type { World } from '../../operations/world.ts'
-import type { PermissionScope } from '../../ports/platform.ts'
-import { listPastRtoSeconds } from '../../report/history.ts'
-import { diagnoseCluster } from '../../scenarios/diagnose.ts'
-import { seconds } from '../../units.ts'
+import type { ApprovalOptions } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
 import { createDryRunRenderer } from '../output/dry-run.ts'
 import { createJunitReport, writeJunit, writeUnfinishedJunit } from '../output/junit.ts'
 import { getQuotedErrors } from '../output/quoted-errors.ts'
@@ -29,78 +20,62 @@ import {
   createLogRenderer,
   createNdjsonRenderer,
   type RunRenderer,
+  type RunResultReport,
   SILENT_RENDERER,
 } from '../output/renderers.ts'
 import { formatPlannedCalls, formatRunEnding, formatRunNext, type RunEventOfType } from '../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
+import type { Terminal } from '../terminal.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
+import { inspectStateFolder, loadOwnStepExecutor, openRunNotifier } from '../wiring/world.ts'
 import {
-  inspectStateFolder,
-  type LocalState,
-  loadOwnStepExecutor,
-  openLocalState,
-  openRunNotifier,
-} from '../wiring/world.ts'
-import {
-  type ApprovalInvocation,
+  type Approving,
   canAskOperator,
   createPrompter,
   describeIgnoredGrants,
   parseForcedGuards,
   parseGrants,
   readTypedCommand,
-  type SessionInvocation,
-  STOP_ON_FAILURE,
 } from './approval.ts'
 import { diagnoseWithStore } from './evidence.ts'
-import { readIncidentSources } from './incident.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { buildTeamDeps, type ResumedRun } from './team-deps.ts'
 
-/**
- * The timeout for the permission checks before a run, so that a silent API server does not keep the operator waiting.
- */
-const PREFLIGHT_TIMEOUT_MS = seconds(20)
-export const RUN_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
-
-/** The output and the shared state of one run. The engine sends its events to `events`. */
-export interface RunSession {
-  readonly localState: LocalState
-  readonly style: TextStyle
-  readonly events: EventSink
-  /** Reads the cluster's state, and prints the cluster id when it is first known. */
-  readonly observe: World['observe']
-  /** Returns the steps that the team has added to this runbook in its configuration. */
-  readonly ownSteps: (runbook: string) => readonly OwnStep[]
-  /** Returns the id of the run, or null if it has not begun. */
-  readonly getRun: () => string | null
-  /** Writes the JUnit file, prints the result, returns the exit. */
-  finish(result: RunResult): ExitName
-  /**
-   * Replays the journal of a resumed run, so that the output knows its start time, its targets and its report so far.
-   */
-  recall(lines: readonly RunEvent[]): void
-  close(): void
-}
-
-/** Output that a command adds to the result of its run. */
-export interface RunResultReport {
-  readonly sink: EventSink
-  /** The document for `--output json`, based on the one that every run has. */
-  json(run: Readonly<Record<string, unknown>>): unknown
-  /** Lines for a person, printed before the result. */
-  lines(): readonly string[]
+/** How the sessions of a command differ from those of a command that makes one run. */
+export interface SessionSettings {
+  /** The flags that approve and record each run, if these are not the command's own. */
+  readonly flags?: ApprovalOptions
+  /** Takes the document for `--output json`, which is then not printed. */
+  readonly onJson?: (document: unknown) => void
+  /** Takes over the `Next:` of each run, because only the last one is to be followed. */
+  readonly deferNext?: (format: (label: string) => readonly string[]) => void
+  /** The run whose place in a team's store this one takes. */
+  readonly resumed?: ResumedRun | undefined
 }
 
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }
+
+const openReport = async (plan: RunPlan, terminal: Terminal): Promise<RunResultReport> => {
+  const { columns } = terminal
+  if (plan.kind === 'move') return (await import('./pair-report.ts')).createPairReporter(columns)
+  if (plan.kind === 'abandon') return { ...NO_REPORT, json: (run) => ({ ...run, abandons: plan.options.run }) }
+  if (plan.kind === 'restore') {
+    const { createRestoreReporter, withForecast } = await import('./restore-report.ts')
+    return withForecast(createRestoreReporter(plan.options, columns))
+  }
+  if (plan.kind !== 'recovery' || !(plan.scenario.rebuilds || plan.scenario.subject)) return NO_REPORT
+  const { createDataRecoveryReporter, createRebuildReporter } = await import('./data-recovery.ts')
+  if (plan.scenario.subject) return createDataRecoveryReporter(terminal)
+  return (await import('./restore-report.ts')).withForecast(createRebuildReporter(columns))
+}
 
 /**
  * Chooses how the events are shown to people. A run goes to stderr. A dry run goes to stdout, because it is the
  * command's result. With ndjson, this returns a silent renderer, and a separate one writes the JSON.
  */
 const selectRenderer = (
-  invocation: SessionInvocation,
+  invocation: Approving,
   style: TextStyle,
   { clock }: World['ports'],
   dryRun: boolean,
@@ -120,7 +95,7 @@ const selectRenderer = (
  * Returns an extra renderer for ndjson at a terminal. kdr still asks the operator then, who needs to see the steps on
  * stderr.
  */
-const selectPromptRenderer = (invocation: SessionInvocation, style: TextStyle): RunRenderer =>
+const selectPromptRenderer = (invocation: Approving, style: TextStyle): RunRenderer =>
   canAskOperator(invocation) && invocation.terminal.format === 'ndjson'
     ? createLogRenderer(invocation.terminal, style, { asks: true })
     : SILENT_RENDERER
@@ -147,28 +122,63 @@ const toRunResultJson = (
   stoppedAt: result.stoppedAt ?? null,
 })
 
-/** Opens the session of a run. The caller must call `finish` with the result, and `close` in any case. */
-export const openRunSession = async (
-  invocation: SessionInvocation,
-  world: World,
-  dryRun: boolean,
-  report = NO_REPORT,
-): Promise<RunSession> => {
+/** Returns the operator or the flags that approve a real run, and begins to share it with colleagues. */
+const openOperator = async (
+  invocation: Invocation,
+  { approving, style, resumed }: { approving: Approving; style: TextStyle; resumed: ResumedRun | undefined },
+  ...[world, home, takeOver]: Parameters<RunSession['openOperator']>
+): Promise<RunOperator> => {
   const { terminal, interruption } = invocation
+  const { reason = null, stallTimeout } = approving.options
+  const grants = parseGrants(approving)
+  const team = await buildTeamDeps(invocation, { ...world, name: home.name }, resumed, takeOver)
+  const { approver, desk } = createPrompter({ terminal, style, interruption, host: process, allow: grants.allow })
+
+  const { root, inMemory } = await inspectStateFolder(invocation.env)
+  const notes = compact([
+    ...describeIgnoredGrants(approving),
+    inMemory && `the journal is in memory (${root}): a reboot deletes it, and then this run cannot be resumed`,
+  ])
+  for (const note of notes) terminal.err(`note: ${note}`)
+
+  return {
+    ...(canAskOperator(approving)
+      ? { mode: 'interactive', approver, failureHandler: desk }
+      : { mode: 'scripted', approver: createGrantApprover(grants, world.name) }),
+    typed: readTypedCommand(approving, grants.allow),
+    notifier: await openRunNotifier(invocation, home),
+    ownStepExecutor: await loadOwnStepExecutor(invocation),
+    config: world.kind === 'lab' && team.sharing === undefined ? null : loadCommandConfig(invocation).path,
+    clusterFlags: world.flags,
+    reason,
+    ...omitUndefined({ stallTimeout }),
+    ...team,
+  }
+}
+
+export const openRunSession = async (
+  invocation: Invocation,
+  world: World,
+  { plan, dryRun }: { readonly plan: RunPlan; readonly dryRun: boolean },
+  { flags = invocation.options, onJson, deferNext, resumed }: SessionSettings = {},
+) => {
+  const { terminal, interruption } = invocation
+  const approving = { ...pick(invocation, ['argv', 'terminal']), options: flags }
+  const report = await openReport(plan, terminal)
   if (!dryRun) await preloadAllModules()
-  const localState = await openLocalState(invocation.env)
+
   const style = await loadTextStyle(terminal)
-  // A dry run opens the notifier only to show whom a real run would call. `buildRunDeps` opens that of a real run.
+  // A dry run opens the notifier only to show whom a real run would call. `openOperator` opens that of a real run.
   const notifier = dryRun ? await openRunNotifier(invocation, world) : null
   const ownSteps = await openOwnSteps(invocation, world)
   let clusterId: string | null = null
   let started: RunEventOfType<'run.started'> | null = null
   let finished: RunEventOfType<'run.finished'> | null = null
-  const renderer = selectRenderer(invocation, style, world.ports, dryRun)
-  const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(invocation, style)
+  const renderer = selectRenderer(approving, style, world.ports, dryRun)
+  const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(approving, style)
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
   const quotedErrors = getQuotedErrors(terminal)
-  const junitFile = invocation.options.junit
+  const junitFile = flags.junit
   // Write the JUnit file now, so that a wrong path is reported before the recovery begins.
   if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
 
@@ -178,8 +188,10 @@ export const openRunSession = async (
     if (event.type === 'run.finished') finished = event
   }
 
-  const finish = (result: RunResult): ExitName => {
+  let steps: readonly OwnStep[] = []
+  const finish = (result: RunResult): void => {
     renderer.close()
+    if (!dryRun) report.end?.(result, steps)
     // If the engine has sent no final event, one is built from the result.
     const finishedEvent = finished ?? {
       type: 'run.finished' as const,
@@ -189,20 +201,16 @@ export const openRunSession = async (
     }
     if (junit !== null && junitFile !== undefined) writeJunit(junitFile, terminal.redact(junit.text()))
     const assumedFailure = 'assumeFailure' in invocation.options && { assumedFailure: true }
-    if (terminal.format === 'json')
-      terminal.json(report.json({ ...toRunResultJson(result, started), ...assumedFailure }))
+    const printJson = onJson ?? ((document: unknown) => terminal.json(document))
+    if (terminal.format === 'json') printJson(report.json({ ...toRunResultJson(result, started), ...assumedFailure }))
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls =
         notifier === null || !started?.rtoTargetSeconds ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      printLines(terminal, [
-        '',
-        ...formatRunEnding(finishedEvent, started, terminal, { withNext: !invocation.deferNext }),
-      ])
-      invocation.deferNext?.((label) => formatRunNext(finishedEvent, started, terminal, label))
+      printLines(terminal, ['', ...formatRunEnding(finishedEvent, started, terminal, { withNext: !deferNext })])
+      deferNext?.((label) => formatRunNext(finishedEvent, started, terminal, label))
     }
-    return result.exit
   }
 
   interruption.onFirstSignal(() => {
@@ -226,7 +234,7 @@ export const openRunSession = async (
     rememberStartAndEnd,
     report.sink,
     interruption.watch,
-    invocation.onRunEvent ?? SILENT_RENDERER.sink,
+
     terminal.format === 'text' && !dryRun ? quotedErrors.filter(renderer.sink) : renderer.sink,
     promptRenderer.sink,
     junit?.sink ?? SILENT_RENDERER.sink,
@@ -238,124 +246,30 @@ export const openRunSession = async (
     for (const line of lines) (line.type === 'run.started' ? combineSinks(...sinks) : report.sink)(line)
   }
 
-  const getRun = () => started?.run ?? null
   const close = (): void => {
     renderer.close()
     promptRenderer.close()
   }
-  return { localState, style, events, observe, ownSteps, getRun, finish, recall, close }
-}
-
-/** Builds the read-only dependencies of a run. A dry run gets nothing else. */
-export const buildRehearsalDeps = <Options>(
-  invocation: SessionInvocation,
-  world: World,
-  session: RunSession,
-  scenario: Runbook<Options>,
-  options: Options,
-): RehearsalDeps<Options> => ({
-  scenario,
-  options,
-  ports: world.ports,
-  observe: session.observe,
-  diagnose: diagnoseCluster,
-  diagnoseWithStore: (now) => diagnoseWithStore(invocation, world, now, invocation.interruption.signal),
-  isDryRun: world.write === null,
-  events: session.events,
-  interrupt: invocation.interruption,
-  redact: invocation.terminal.redact,
-  selection: invocation.terminal.selection,
-  typed: readTypedCommand(invocation),
-  actor: session.localState.actor,
-  force: parseForcedGuards(invocation),
-  ownSteps: {
-    steps: session.ownSteps(scenario.id),
-    answers: new Map(invocation.options.step),
-  },
-})
-
-interface RunRequest<Options> {
-  readonly scenario: Runbook<Options>
-  readonly options: Options
-  /** The kind of work for which kdr checks its permissions on the platform, such as Kubernetes. */
-  readonly need: PermissionScope
-  readonly resumed?: ResumedRun | undefined
-  /**
-   * The cluster whose backup store gets a copy of the journal, for colleagues. The default is the cluster of the run.
-   */
-  readonly storeOf?: string
-}
-
-/**
- * Checks kdr's permissions, and builds everything that a real run needs: the clients that can change the cluster, the
- * journal, the lock, and the operator or the flags that approve.
- */
-export const buildRunDeps = async <Options>(
-  invocation: ApprovalInvocation,
-  world: World,
-  session: RunSession,
-  { scenario, options, need, resumed, storeOf = world.name }: RunRequest<Options>,
-): Promise<RunDeps<Options>> => {
-  const { terminal, interruption } = invocation
-  const { localState, style } = session
-  if (world.write === null) throw new Error('a run needs a world with a write half')
-
-  const asksOperator = canAskOperator(invocation)
-  const grants = parseGrants(invocation)
-  const { readRuns, ...teamDeps } = await buildTeamDeps(
-    invocation,
-    { ...world, name: storeOf, observe: session.observe },
-    resumed,
-  )
-
-  const prompter = createPrompter({
-    terminal,
-    style,
-    interruption,
-    host: process,
-    allow: grants.allow,
-  })
-
-  const { root, inMemory } = await inspectStateFolder(invocation.env)
-  const notes = compact([
-    ...describeIgnoredGrants(invocation),
-    inMemory && `the journal is in memory (${root}): a reboot deletes it, and then this run cannot be resumed`,
-  ])
-  for (const note of notes) terminal.err(`note: ${note}`)
-
-  const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, interruption.signal)
-  await requireRecoveryPermissions(world, need, signal)
-  const target = await world.ports.platform.identity(signal)
-  for (const warning of await listAccessWarnings(world, need, signal))
-    printWrapped(terminal, advise`warning: ${warning}`)
-
-  // The loss of a recovery includes that of earlier runs for the same failure, which colleagues may have made.
-  // A restore needs the store anyway, so it waits for the journals of earlier restores.
-  const isRestore = scenario.checkOtherRuns !== undefined
-  const runs =
-    (scenario.joinsIncident || isRestore) && readRuns ? await readRuns(localState.store, !isRestore) : localState.store
-  return {
-    ...buildRehearsalDeps(invocation, world, session, scenario, options),
-    typed: readTypedCommand(invocation, grants.allow),
-    write: world.write,
-    baseline: createBaselineCapture(world),
-    store: localState.store,
-    incidentSources: await readIncidentSources(invocation.env, runs, target),
-    findWaitingRestore: (now) => findWaitingRestore(runs, now)?.run ?? null,
-    lock: world.lock,
-    notifier: await openRunNotifier(invocation, world),
-    ownStepExecutor: await loadOwnStepExecutor(invocation),
-    approver: asksOperator ? prompter.approver : createGrantApprover(grants, world.name),
-    failureHandler: asksOperator ? prompter.desk : STOP_ON_FAILURE,
-    mode: asksOperator ? 'interactive' : 'scripted',
-    takeOver: invocation.options.takeOver ?? null,
-    config: world.kind === 'lab' && teamDeps.sharing === undefined ? null : loadCommandConfig(invocation).path,
-    clusterFlags: world.flags,
-    reason: invocation.options.reason ?? null,
-    pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, target.identity),
-    pace: RUN_PACE,
-    timeout: world.timeout,
-    stallTimeout: invocation.options.stallTimeout ?? world.settings.stallTimeout,
-    ...teamDeps,
+  const connect: RunSession['connect'] = (runbook) => {
+    steps = ownSteps(runbook.id)
+    return {
+      scenario: report.watch?.(runbook) ?? runbook,
+      observe,
+      diagnoseWithStore: (now) => diagnoseWithStore(invocation, world, now, interruption.signal),
+      ...pick(terminal, ['redact', 'selection']),
+      typed: readTypedCommand(approving),
+      force: parseForcedGuards(approving),
+      ownSteps: { steps, answers: new Map(flags.step) },
+    }
   }
+  const session: RunSession = {
+    events,
+    connect,
+    openOperator: (runWorld, home, takeOver) =>
+      openOperator(invocation, { approving, style, resumed }, { ...runWorld, observe }, home, takeOver),
+    recall,
+    finish,
+    close,
+  }
+  return { ...session, style, observe, close }
 }

@@ -1,20 +1,18 @@
 // Builds what a run needs to be shared with colleagues. A worker process uploads the run's journal to the backup store,
 // so that a colleague can watch or resume the run on another machine. A `Team` is one such store, and a "view" is the
 // runs and locks that kdr has last read from it.
-
 import { createRunSharing, observeAndLock } from '../../backup/runs/sharing.ts'
-import type { RunDeps } from '../../engine/interaction.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { advise, type Message } from '../../model/advice.ts'
+import type { RunOperator } from '../../operations/ports.ts'
 import type { World } from '../../operations/world.ts'
 import { createSharedSignal } from '../../ports/async.ts'
-import type { RunLock, RunStore } from '../../ports/run-store.ts'
+import type { RunLock } from '../../ports/run-store.ts'
 import type { RunSummary } from '../../report/history.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { openTeamOfCluster, type Team } from '../wiring/team.ts'
 import { loadLocalProcesses, openLocalState } from '../wiring/world.ts'
-import type { ApprovalInvocation } from './approval.ts'
 import { isContinuedElsewhere, mergeRunHistory, openRunHistory, type RunHistory, readTeamView } from './team-history.ts'
 
 /** A run to resume, and the history of local and shared runs in which it was found. */
@@ -59,20 +57,16 @@ const takeOverStaleLock = (lock: RunLock, readHistory: () => Promise<RunHistory>
     }),
 })
 
-interface TeamDeps extends Pick<RunDeps<never>, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt'> {
-  /** Returns the local runs together with those of colleagues. `quick` waits only about a second for the store. */
-  readonly readRuns: (local: RunStore, quick: boolean) => Promise<RunStore>
-}
-
 /**
  * Starts the worker, and returns the dependencies that share the run. Call it early, so that the worker loads while kdr
  * checks its permissions.
  */
 export const buildTeamDeps = async (
-  invocation: ApprovalInvocation,
+  invocation: Invocation,
   world: World,
   resumed: ResumedRun | undefined,
-): Promise<Partial<TeamDeps>> => {
+  takeOver: string | null,
+): Promise<Pick<RunOperator, 'store' | 'lock' | 'sharing' | 'observe' | 'interrupt' | 'readRuns'>> => {
   const { terminal, interruption } = invocation
   const { lock, ports } = world
   const warn = (text: Message): void => printWrapped(terminal, advise`note: ${text}`)
@@ -97,7 +91,7 @@ export const buildTeamDeps = async (
     worker,
     clock: ports.clock,
     process: (await loadLocalProcesses()).own,
-    takeOver: invocation.options.takeOver ?? null,
+    takeOver,
     isSilent: views.some((view) => view.team.folder === team.folder && view.problem !== null),
     warn,
   })

@@ -14,14 +14,13 @@ import { readAdvice } from '../../engine/old-journals.ts'
 import { EXIT_CODES, errorMessage, KdrError } from '../../errors.ts'
 import { advise, kdr, type Message, spellParts } from '../../model/advice.ts'
 import { readRunLocation } from '../../model/location.ts'
-import type { TargetIdentity } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
+import type { KnownRuns } from '../../operations/requests.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { RunFolder, RunLock, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
-import type { RunSummary } from '../../report/history.ts'
+import type { RunFolder, RunStore, SharedRunInfo, TeamLock } from '../../ports/run-store.ts'
+import { isFromColleague, type RunSummary } from '../../report/history.ts'
 import { type Millis, plural, seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { readRequestedCluster } from '../invocation.ts'
+import { type Invocation, readRequestedCluster } from '../invocation.ts'
 import { openBusyLine } from '../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../output/text.ts'
 import { refineSelection } from '../terminal.ts'
@@ -46,16 +45,12 @@ export interface TeamView {
   readonly sent: readonly string[] | KdrError
 }
 
-export interface RunHistory {
-  /** All runs, local and shared. Opening the journal of a shared run for writing copies the run to this machine. */
-  readonly store: RunStore
+export interface RunHistory extends KnownRuns {
   readonly views: readonly TeamView[]
   /** The ids of the shared runs that this machine has no key to decrypt, newest first. `store` does not list them. */
   readonly encrypted: readonly string[]
   /** Warnings for the operator, such as that the runs of colleagues may be missing. */
   readonly notes: readonly string[]
-  /** Returns who has locked a cluster, looking at both the cluster's own lock and the lock in the backup store. */
-  inspectLock(lock: RunLock, target: TargetIdentity): ReturnType<RunLock['inspect']>
 }
 
 const toKdrError = (error: unknown): KdrError =>
@@ -289,10 +284,6 @@ export const formatOpenRun = ({ run, shared }: RunSummary): Message => {
     ? advise`Under way, by ${lock.holder.user}@${lock.holder.host}: ${kdr('runs', 'show', run, '--follow')}`
     : advise`Unfinished: ${formatResumeWithLock(run, lock)}`
 }
-
-/** Whether the run was started or resumed on another machine. */
-export const isFromColleague = ({ shared, lines }: RunSummary): boolean =>
-  Boolean(shared?.copy) || lines.some((line) => line.type === 'run.resumed' && line.copy !== undefined)
 
 /**
  * Returns an invocation that selects the cluster of an earlier run. For a colleague's run, the flags and configuration

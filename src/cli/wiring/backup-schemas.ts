@@ -11,10 +11,11 @@ import { usageError } from '../../errors.ts'
 import { listLostSince } from '../../judgement/schema-registry.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { toBackupName } from '../../operations/backup-names.ts'
 import type { World } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { writeOutputFile } from '../output/atomic-file.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, toBackupName, withStore } from './backup-store.ts'
+import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from './backup-store.ts'
 
 const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Promise<T>): Promise<T> => {
   const keyring = await loadDecryptionKeys(chosen)

@@ -3,15 +3,14 @@
 //
 // This file also loads the encryption keys, which only the configuration can name. A recovery gets archives that are
 // already opened, and never the keys. The code for each cloud is imported only when it is needed.
-
 import { existsSync } from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { dirname, join } from 'node:path'
 import type { S3StoreOptions } from '../../adapters/s3/client.ts'
 import type { OutageOptions } from '../../adapters/stores/bucket.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../backup/format/encryption.ts'
 import { describeDeletedBackups, findDeletedBackups } from '../../backup/read/deleted-backups.ts'
-import type { ReadLease, ReadLeaseOwner } from '../../backup/read/read-leases.ts'
+import type { ReadLease } from '../../backup/read/read-leases.ts'
 import type { ArchiveSourceOptions } from '../../backup/restore/archive-source.ts'
 import type { ArchiveSource } from '../../backup/restore/options.ts'
 import { compact, omitUndefined } from '../../collections.ts'
@@ -29,6 +28,7 @@ import {
 import { type LoadedConfig, loadConfig } from '../../config/load.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
+import type { StoreAccess } from '../../operations/ports.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -90,10 +90,6 @@ const isBackupPath = (name: string, cwd: string): boolean =>
 
 const getStoreFolder = (path: string, cwd: string): string =>
   resolveStoreLocation(dirname(resolveStoreLocation(path, cwd)), cwd)
-
-/** Returns the name of a backup from the path of any of its files. `latest` stays `latest`. */
-export const toBackupName = (given: string): string =>
-  basename(given).replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
 
 const noStoreError = (path: string | null): KdrError =>
   usageError(
@@ -184,20 +180,6 @@ export const chooseStoreByLocation = (invocation: Invocation, where: string): Ch
   }
 }
 
-/**
- * Resolves the name of a backup, even of a damaged one. `latest` becomes the name of the latest backup. Throws
- * `no-such-backup` (exit 23).
- */
-export const resolveBackupName = async (
-  store: BackupStoreReader,
-  given: string,
-  signal: AbortSignal,
-): Promise<string> => {
-  const name = toBackupName(given)
-  const { findBackup, findStandInName } = await import('../../backup/read/catalog.ts')
-  return name === 'latest' ? (await findBackup(store, name, signal)).name : findStandInName(store, name, signal)
-}
-
 /** Converts the S3 settings for the adapter. Those that are not configured are left to the SDK and the server. */
 const toS3Options = ({
   endpoint,
@@ -250,8 +232,6 @@ export const openBackupStore = async (
     }
   }
 }
-
-export const isDryRun = ({ options }: Invocation): boolean => 'dryRun' in options && options.dryRun === true
 
 const DELETED_BACKUPS_TIMEOUT_MS = minutes(1)
 
@@ -311,38 +291,12 @@ export const createArchiveSource = async (
   return openArchiveSource(store, await loadDecryptionKeys(chosen), systemClock, options)
 }
 
-/**
- * Returns a source of archives that opens the store only at the first read. `where` is the location in the run's
- * options.
- */
-export const createLazyArchiveSource = (
-  invocation: Invocation,
-  where: string,
-  getOwner?: ReadLeaseOwner,
-): ArchiveSource & { close(): Promise<void> } => {
-  let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
-  preloadAdapter(where)
-  const openSource = async () => {
-    const chosen = chooseStoreByLocation(invocation, where)
-    const store = await openBackupStore(chosen, { create: false })
-    return {
-      store,
-      source: await createArchiveSource(chosen, store, { dryRun: isDryRun(invocation), getOwner }),
-    }
-  }
-
-  return {
-    open: async (...given) => {
-      opening ??= openSource()
-      const { source } = await opening.catch((error: unknown) => {
-        opening = null
-        throw error
-      })
-      return source.open(...given)
-    },
-    close: async () => {
-      const opened = await opening?.catch(() => null)
-      await opened?.store.close()
-    },
-  }
-}
+/** Returns a chosen store as the operations take it. */
+export const toStoreAccess = (chosen: ChosenStore): StoreAccess => ({
+  where: chosen.where,
+  open: (create = false) => openBackupStore(chosen, { create }),
+  use: (work) => withStore(chosen, work),
+  withoutOutageWait: () => toStoreAccess(withoutOutageWait(chosen)),
+  loadKeyring: () => loadDecryptionKeys(chosen),
+  loadEncrypter: () => loadEncryptionKeys(chosen),
+})

@@ -1,7 +1,6 @@
 // Finds the addresses of a cluster's brokers and ZooKeeper servers before kdr first connects, and checks that an
 // address leads to the right cluster. The platform is what runs the servers: Kubernetes, Docker, hosts with systemd, or
 // local processes.
-
 import { systemClock } from '../../adapters/system/clock.ts'
 import { listCutOffSets } from '../../engine/cut-off-sets.ts'
 import { KdrError, usageError } from '../../errors.ts'
@@ -10,13 +9,13 @@ import { advise, kdr } from '../../model/advice.ts'
 import { known, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, isSameCluster, type NodeRole } from '../../model/node.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { readRunSummary } from '../../report/history.ts'
 import { resolveZooKeeperAddresses } from '../../survey/zookeeper.ts'
 import type { Millis } from '../../units.ts'
-import type { ChosenCluster } from './cluster-names.ts'
 import type { SavedNodeReader } from './saved-nodes.ts'
 
 /**

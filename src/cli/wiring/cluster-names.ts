@@ -22,19 +22,11 @@ import { hasCode, usageError } from '../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { listMirrorServices, type PairSettings } from '../../model/pair/pair.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import { seconds } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
-
-export interface ChosenCluster {
-  readonly name: string
-  /** Where the cluster comes from. `found` means that flags have named it or that kdr has discovered it. */
-  readonly kind: 'config' | 'lab' | 'found'
-  readonly settings: ClusterSettings
-  /** The flags that name it, for printed commands and for a resume. If omitted, they are `--cluster` and its name. */
-  readonly flags?: readonly string[]
-}
 
 /**
  * Finds labs by name. `openLabLookup` in world.ts implements it, so that this file need not import the code of labs.

@@ -3,7 +3,6 @@
 //
 // The platform is what runs the servers: Kubernetes, Docker, hosts with systemd, or local processes. Its code is
 // imported only if the cluster uses it.
-
 import { createHash } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -32,12 +31,11 @@ import { buildPrintCommand, findLoginOption, formatToolInput } from '../../model
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { isNodeOfService } from '../../model/pair/pair.ts'
 import { KDR_CLIENT_ID } from '../../model/quotas.ts'
-import type { World } from '../../operations/world.ts'
+import type { ChosenCluster, World } from '../../operations/world.ts'
 import type { DeclaredListener, PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
-import type { SurveyTaker } from '../../survey/observe.ts'
-import { createSurveyTaker } from '../../survey/observe.ts'
+import { createSurveyTaker, type SurveyTaker } from '../../survey/observe.ts'
 import { withWaitForSlowBrokers } from '../../survey/slow-brokers.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
@@ -52,7 +50,6 @@ import {
   servesMetadata,
   shareNodeLists,
 } from './cluster-addresses.ts'
-import type { ChosenCluster } from './cluster-names.ts'
 import { locatePlatform } from './location.ts'
 import {
   pickBackupReader,

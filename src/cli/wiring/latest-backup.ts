@@ -5,24 +5,16 @@ import {
   describeBackupAfterReset,
   describeOtherClusters,
   describePassedOver,
-  type TargetCluster,
 } from '../../backup/choose/latest.ts'
 import { loadConfig } from '../../config/load.ts'
 import { onKdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
+import { identifyCluster, resolveBackupName, toBackupName } from '../../operations/backup-names.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
-import { resolveBackupName, toBackupName } from './backup-store.ts'
 import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
 import { withWorld } from './world.ts'
-
-/** Asks the cluster for its id and addresses, to recognise its backups. Throws if it does not answer. */
-export const identifyCluster = (invocation: Invocation, command: TargetCluster['command']): Promise<TargetCluster> =>
-  withWorld(invocation, 'read', async ({ ports, settings }) => {
-    const { clusterId, brokers } = await ports.backup.topics([], invocation.interruption.signal)
-    return { id: clusterId, endpoints: [...settings.bootstrap, ...brokers.map(({ endpoint }) => endpoint)], command }
-  })
 
 /**
  * Returns the name of the backup that `kdr backup show` or `verify` should read. These commands also work without a
@@ -38,7 +30,9 @@ export const resolveBackupToRead = async (
   const identify = async () =>
     hasClusterFlags(invocation) ||
     findConfiguredClusterName(invocation, loadConfig(buildConfigRequest(invocation))) !== null
-      ? identifyCluster(invocation, (name) => kdr('backup', command, name)).catch(onKdrError(signal, () => null))
+      ? withWorld(invocation, 'read', (world) =>
+          identifyCluster(world, (name) => kdr('backup', command, name), signal),
+        ).catch(onKdrError(signal, () => null))
       : null
   const latest = await chooseLatest(store, { identify }, signal)
   for (const { why } of [

@@ -1,13 +1,11 @@
 // Finds the Kubernetes context or the Docker engine in which a command acts.
-
 import { isDeepStrictEqual } from 'node:util'
 import type { PlatformSettings } from '../../config/load.ts'
 import { usageError } from '../../errors.ts'
 import { omitFlags } from '../../model/kdr-command.ts'
-import type { PlatformLocation } from '../../model/location.ts'
-import { getLocationAddress } from '../../model/location.ts'
+import { getLocationAddress, type PlatformLocation } from '../../model/location.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
-import type { ChosenCluster } from './cluster-names.ts'
 
 const withoutPassword = (url: string): string => url.replace(/(\/\/[^/:@]*):[^/]*@/, '$1@')
 

@@ -1,6 +1,5 @@
 // Finds the pair that a command is about, and opens both of its clusters. Pairs come from the configuration, or from
 // labs.
-
 import { openConnectors } from '../../adapters/connect/connectors.ts'
 import { resolvePairSettings } from '../../config/pairs.ts'
 import { viewLatest } from '../../config/renewed-files.ts'
@@ -8,9 +7,8 @@ import { formatDidYouMean } from '../../config/suggest.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { PairMember, PairSettings } from '../../model/pair/pair.ts'
-import type { World } from '../../operations/world.ts'
+import type { PairWorld } from '../../operations/world.ts'
 import type { PairPorts, PairSide } from '../../ports/pair.ts'
-import type { PairSideWriter } from '../../ports/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseNamedCluster, type LabLookup, loadCommandConfig, withClusterName } from './cluster-names.ts'
 import { applyContext } from './location.ts'
@@ -60,15 +58,6 @@ export const selectPair = async (invocation: Invocation, given?: string): Promis
   const why =
     only === undefined ? `there is no pair ${name}${formatDidYouMean(name ?? '', names)}` : 'there are several pairs'
   throw usageError(why, `name one of these: ${names.join(', ')}`, 'no-pair')
-}
-
-export interface PairWorld {
-  readonly ports: PairPorts
-  /** Both opened clusters, keyed by their MirrorMaker aliases. */
-  readonly worlds: Readonly<Record<string, World>>
-  /** The clients that can change each cluster, by alias. Null unless the pair was opened with `write`. */
-  readonly write: Readonly<Record<string, PairSideWriter>> | null
-  close(): Promise<void>
 }
 
 /**

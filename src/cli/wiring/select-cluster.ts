@@ -6,7 +6,6 @@
 //
 // Only a command that reads may use a discovered cluster. A command that changes something needs the operator to name
 // it.
-
 import { type ClientProperties, readClientProperties, toKafkaAccess } from '../../config/client-properties.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { viewLatest } from '../../config/renewed-files.ts'
@@ -14,6 +13,7 @@ import { findProtocolConflict, KAFKA_USER_PATTERN, listenersNeedTls, requireBoot
 import { isHostPort } from '../../config/value-schemas.ts'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
 import {
   ambiguousClusterError,
@@ -29,7 +29,6 @@ import {
 } from './cluster-discovery.ts'
 import {
   buildConfigRequest,
-  type ChosenCluster,
   type ClusterFlags,
   chooseFromNamedClusters,
   DEFAULT_CLUSTER_SETTINGS,

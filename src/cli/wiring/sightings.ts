@@ -9,7 +9,7 @@ import { resolveStateDir } from '../../config/load.ts'
 import { unlessAborted } from '../../errors.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterSighting, type PlatformLocation, readRunLocation } from '../../model/location.ts'
-import type { World } from '../../operations/world.ts'
+import type { ChosenCluster, World } from '../../operations/world.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import type { RunStore } from '../../ports/run-store.ts'
@@ -18,7 +18,6 @@ import type { RebuildOptions } from '../../scenarios/scenario.ts'
 import { parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseStoreByLocation, withoutOutageWait, withStore } from './backup-store.ts'
-import type { ChosenCluster } from './cluster-names.ts'
 
 const openSightings = (env: Invocation['env']) => openStateFiles<unknown>(`${resolveStateDir(env)}/last-seen`)
 

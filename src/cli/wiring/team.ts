@@ -15,13 +15,9 @@ import {
 } from '../../config/backup.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
+import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
-import {
-  buildConfigRequest,
-  type ChosenCluster,
-  findConfiguredClusterName,
-  loadCommandConfig,
-} from './cluster-names.ts'
+import { buildConfigRequest, findConfiguredClusterName, loadCommandConfig } from './cluster-names.ts'
 import { openTeamFiles, startTeamWorker } from './team-worker.ts'
 
 /** One backup store for shared runs: its location, its local cache, and the function that starts its worker. */

@@ -5,21 +5,20 @@ import { readFreeBytes } from '../../adapters/system/state-folder.ts'
 import { requireJava } from '../../lab/kafka-runtime.ts'
 import { getTemporaryLabFolder, removeAbandonedLabs, withTemporaryLab } from '../../lab/temporary-lab.ts'
 import type { LabVersion } from '../../model/lab.ts'
-import type { World } from '../../operations/world.ts'
-import type { WritePorts } from '../../ports/world.ts'
+import type { LocalState, World } from '../../operations/world.ts'
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildLabSettings } from './cluster-names.ts'
 import { composeWorld } from './compose-world.ts'
 import { getLabPaths } from './labs.ts'
-import { type LocalState, openLocalState } from './world.ts'
+import { openLocalState } from './world.ts'
 
 /** The timeout for reading the lab's state. It is long, because a single broker takes the whole load of the drill. */
 const SURVEY_TIMEOUT_MS = minutes(1)
 
 export interface TemporaryWorld {
   readonly world: World
-  readonly write: WritePorts
+
   readonly state: LocalState
 }
 
@@ -47,8 +46,7 @@ export const prepareTemporaryLab = async (invocation: Invocation, progress: (lin
       const settings = buildLabSettings(lab.name, lab)
       const world = await composeWorld({ name: lab.name, kind: 'lab', settings }, 'write', inFolder)
       try {
-        if (world.write === null) throw new Error('a lab needs a world with a write half')
-        return await work({ world, write: world.write, state: await openLocalState(inFolder.env) })
+        return await work({ world, state: await openLocalState(inFolder.env) })
       } finally {
         await world.close()
       }

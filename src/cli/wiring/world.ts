@@ -9,15 +9,14 @@ import { type EscalationSettings, resolveEscalation } from '../../config/resolve
 import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
-import type { World } from '../../operations/world.ts'
-import type { Clock } from '../../ports/clock.ts'
-import type { RunStore, StateFiles } from '../../ports/run-store.ts'
+import type { ChosenCluster, LocalState, World } from '../../operations/world.ts'
+import type { StateFiles } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import type { Instant, Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { refineSelection, registerPublicNames } from '../terminal.ts'
-import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
+import { buildConfigRequest, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { applyContext } from './location.ts'
 import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
@@ -28,16 +27,6 @@ import { computeRequestTimeout } from './timeouts.ts'
  */
 export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> =>
   observe(STANDARD_ASPECTS, null, signal)
-
-export interface LocalState {
-  readonly store: RunStore
-  readonly clock: Clock
-  readonly actor: { readonly user: string; readonly host: string; readonly pid: number }
-}
-
-/** Returns the name under which this kdr takes the lock of a backup store. */
-export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string =>
-  `${user}@${host}, process ${pid}`
 
 /** Opens kdr's state on this machine: the journals of its runs, the clock, and who is running kdr. */
 export const openLocalState = async (env: Invocation['env']): Promise<LocalState> => {

@@ -2,12 +2,15 @@
 // comparing the lab with the backup.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreArchive, type RestoreOptions } from '../../backup/restore/options.ts'
 import { createDrillApprover } from '../../engine/approval.ts'
-import type { RunDeps, RunResult } from '../../engine/interaction.ts'
-import { executeRun } from '../../engine/runner.ts'
+import type { EventSink } from '../../engine/events.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import type { Redactor } from '../../engine/redact.ts'
 import { errorMessage, KdrError, onKdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import type { OperationPorts } from '../../operations/ports.ts'
+import { performRun } from '../../operations/run.ts'
+import type { World } from '../../operations/world.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { buildRestoreRunbook } from '../../scenarios/restore-backup.ts'
 import { compareWithBackup, type LabComparison } from './compare.ts'
 import { keepOnlyRecords } from './records-only.ts'
@@ -15,13 +18,15 @@ import type { BackupDrillProblem } from './report.ts'
 import { createSlowBrokerHandler } from './slow-broker.ts'
 
 /**
- * The dependencies of the restore. It gets neither the team's own steps, nor a notifier, nor a store for sharing its
- * journal, so it cannot reach anything but the lab.
+ * The lab of a backup drill. Its restore gets a session of its own, without the team's own steps, a notifier, or a
+ * store for sharing its journal. So it cannot reach anything but the lab.
  */
-export type LabRunDeps = Pick<
-  RunDeps<RestoreOptions>,
-  'ports' | 'observe' | 'write' | 'store' | 'lock' | 'events' | 'interrupt' | 'redact' | 'actor' | 'pace' | 'timeout'
->
+export interface DrillLab {
+  readonly world: World
+  readonly ports: OperationPorts
+  readonly events: EventSink
+  readonly redact: Redactor
+}
 
 export interface DrilledBackup {
   readonly name: string
@@ -51,36 +56,39 @@ const judgeRestore = ({ exit, verdict, why }: RunResult): LabRestoreOutcome => {
 }
 
 /** Runs the restore, and returns its problems. After an interruption, it throws the reason. */
-export const restoreIntoLab = async (deps: LabRunDeps, backup: DrilledBackup): Promise<LabRestoreOutcome> => {
+export const restoreIntoLab = async (
+  { world, ports, events, redact }: DrillLab,
+  backup: DrilledBackup,
+): Promise<LabRestoreOutcome> => {
   // The archives are not verified before the restore. The load checks every checksum anyway, and damage cannot harm a
   // lab.
   const chain = { archives: backup.archives.map(keepOnlyRecords), lossy: null }
-  const failureHandler = createSlowBrokerHandler(deps.ports.clock)
-
-  const result = await executeRun<RestoreOptions>({
-    ...deps,
-    events: (event) => {
-      failureHandler.sink(event)
-      deps.events(event)
+  const failureHandler = createSlowBrokerHandler(world.ports.clock)
+  const result = await performRun<RestoreOptions>(ports, { onEvent: failureHandler.sink }, async () => ({
+    world,
+    session: {
+      events,
+      connect: () => ({ redact }),
+      openOperator: async () => ({ approver: createDrillApprover(), failureHandler, mode: 'drill' }),
     },
-    failureHandler,
-    scenario: buildRestoreRunbook({ open: async () => chain }),
+    runbook: buildRestoreRunbook({ open: async () => chain }),
     options: { ...DEFAULT_RESTORE_OPTIONS, store: '', name: backup.name, topics: backup.globs, ignoresSchemas: true },
-    diagnose: diagnoseCluster,
-    approver: createDrillApprover(),
-    mode: 'drill',
-    force: [],
-    takeOver: null,
-    pastRunsSeconds: [],
-  })
+    need: null,
+    skipsBaseline: true,
+  }))
 
-  deps.interrupt.signal.throwIfAborted()
+  ports.interrupt.signal.throwIfAborted()
   return judgeRestore(result)
 }
 
 /** Compares the lab with the backup, and returns errors as problems. After an interruption, it throws the reason. */
 export const compareLab = async (
-  { ports, interrupt: { signal } }: LabRunDeps,
+  {
+    world: { ports },
+    ports: {
+      interrupt: { signal },
+    },
+  }: DrillLab,
   { archives, topics }: DrilledBackup,
   onProgress: (bytes: number) => void,
 ): Promise<{ readonly comparison: LabComparison | null; readonly problems: readonly BackupDrillProblem[] }> => {

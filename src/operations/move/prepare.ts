@@ -1,42 +1,25 @@
-// Runs a failover or a failback.
+// Prepares the run of a failover or a failback, whether it is new or resumed.
 //
 // The engine works on one `World`. For a move it gets the target's world, changed in three ways: it has the pair's
 // name, it locks both clusters, and its surveys also cover the source and the mirror.
-
-import type { Invocation } from '../../cli/invocation.ts'
-import { formatLabelledValues } from '../../cli/output/text.ts'
-import { type ApprovalInvocation, parseForcedGuards, parseGrants } from '../../cli/run/approval.ts'
-import { createLazyRecoveryStore } from '../../cli/run/data-recovery.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunSession } from '../../cli/run/session.ts'
-import type { ResumedRun } from '../../cli/run/team-deps.ts'
-import { refineSelection } from '../../cli/terminal.ts'
-import { findBackupStore } from '../../cli/wiring/backup-store.ts'
-import { withClusterName } from '../../cli/wiring/cluster-names.ts'
-import { openPair, type PairWorld } from '../../cli/wiring/pair.ts'
-import { openRunNotifier } from '../../cli/wiring/world.ts'
 import { compact } from '../../collections.ts'
-import { resolveStateDir } from '../../config/load.ts'
-import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
-import { decodeJournalValue } from '../../engine/journal-values.ts'
-import type { Runbook } from '../../engine/step.ts'
-import { type ExitName, errorMessage, hasCode } from '../../errors.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
-import { getPair, getPairRecord, judgeWriteAccess, listMovedTopics, type WriteAccess } from '../../judgement/pair.ts'
-import type { Spelt } from '../../model/advice.ts'
-import type { PairRunKind, PairSettings } from '../../model/pair/pair.ts'
-import type { Survey } from '../../model/survey.ts'
+import { listMovedTopics } from '../../judgement/pair.ts'
+import type { PairRunKind } from '../../model/pair/pair.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { getMirrorDirection } from '../../ports/pair.ts'
 import type { AcquiredLock, RunLock } from '../../ports/run-store.ts'
 import { buildPairRunbook, type PairRunOptions } from '../../scenarios/failover.ts'
 import { NO_SCENARIO_SOURCES } from '../../scenarios/scenario.ts'
 import { PAIR_ASPECTS, type PairMove } from '../../steps/pair/context.ts'
-import { listRereadLines } from '../../steps/pair/plan.ts'
-import { PAIR_REPORT_STEP_ID, type PairReport } from '../../steps/pair/switch.ts'
 import { createPairObserver } from '../../survey/pair/observe-pair.ts'
-import { plural, seconds } from '../../units.ts'
-import type { World } from '../world.ts'
+import { seconds } from '../../units.ts'
+import { findStore, openRecoveryStore } from '../backups.ts'
+import type { MoveRunPlan } from '../requests.ts'
+import type { PreparedRun, RunScope } from '../run.ts'
+import type { PairWorld, World } from '../world.ts'
 
 const SOURCE_LOCK_TIMEOUT_MS = seconds(5)
 
@@ -146,201 +129,47 @@ export const composePairRun = (
   return { world, scenario: buildPairRunbook(move) }
 }
 
-export interface PairRunRequest {
-  readonly kind: PairRunKind
-  /** Whether a failback replays the stranded records. The default is true. */
-  readonly replay?: boolean | undefined
-  /** The backup store. If omitted, it is that of --store, or the primary's in the configuration. */
-  readonly store?: string | null | undefined
-}
-
-interface PairRun {
-  readonly world: World
-  readonly scenario: Runbook<PairRunOptions>
-  readonly options: PairRunOptions
-}
-
 /**
- * Builds the run of a move, calls `use` with it, and then closes its backup stores. Stranded records are saved in a
- * separate store, so that no prune deletes them and no restore mistakes them for a backup.
+ * Opens the pair and the backup stores of a move, and builds its run. Stranded records are saved in a separate store,
+ * so that no prune deletes them and no restore mistakes them for a backup.
  */
-export const withPairRun = async <T>(
-  invocation: Invocation,
-  pair: PairWorld,
-  { kind, replay = true, store: givenStore }: PairRunRequest,
-  use: (run: PairRun) => Promise<T>,
-): Promise<T> => {
+export const openMove = async (scope: RunScope, plan: Omit<MoveRunPlan, 'kind'>) => {
+  const { ports } = scope
+  const { move: kind, replay = true, store: givenStore } = plan
+  const pair = scope.keep(await ports.openPair(plan.pair, scope.access))
   const { name, primary, standby } = pair.ports.settings
-  const primaryInvocation = withClusterName(invocation, primary.cluster)
-  const isChosenNow = givenStore === undefined || invocation.options.store !== undefined
-  const store = isChosenNow ? (findBackupStore(primaryInvocation)?.where ?? null) : givenStore
-  const backups = store === null ? null : createLazyRecoveryStore(primaryInvocation, store, { waits: false })
+  const { stores } = ports.select({ cluster: primary.cluster })
+  const store = givenStore === undefined || stores.isNamed ? (findStore(stores)?.where ?? null) : givenStore
 
-  const strandedLocation = `${(store ?? resolveStateDir(invocation.env)).replace(/\/+$/, '')}/stranded-${name}`
-  const strandedInvocation = {
-    ...primaryInvocation,
-    options: { ...primaryInvocation.options, store: strandedLocation },
+  const stranded = `${(store ?? ports.stateFolder).replace(/\/+$/, '')}/stranded-${name}`
+  const chooseStranded = () => ports.select({ cluster: primary.cluster, store: stranded }).stores.at(stranded)
+  const openToRead = openRecoveryStore(scope, chooseStranded)
+  const openToCreate = openRecoveryStore(scope, chooseStranded, { create: true })
+  const opened: PairStores = {
+    openBackups: store === null ? null : openRecoveryStore(scope, () => stores.at(store).withoutOutageWait()),
+    openStranded: (create) => (create ? openToCreate() : openToRead()),
   }
-  const [strandedToRead, strandedToCreate] = [false, true].map((create) =>
-    createLazyRecoveryStore(strandedInvocation, strandedLocation, { create }),
-  )
-  const stores: PairStores = {
-    openBackups: backups?.openStore ?? null,
-    openStranded: (create) =>
-      ((create ? strandedToCreate : strandedToRead) as NonNullable<typeof strandedToCreate>).openStore(),
-  }
-  const run = composePairRun(pair, kind, stores, (text) => invocation.terminal.err(`note: ${text}`))
-  const target = kind === 'failback' ? primary : standby
-  refineSelection(invocation.terminal, {
-    cluster: { name: target.cluster, pair: name, config: invocation.globals.config },
-  })
 
-  const configured = Object.entries(run.world.settings.thresholds).filter(([, value]) => value !== undefined)
+  const { world, scenario: runbook } = composePairRun(pair, kind, opened, (text) => ports.note(`note: ${text}`, true))
+  ports.adviseOnCluster((kind === 'failback' ? primary : standby).cluster, name)
+  const configured = Object.entries(world.settings.thresholds).filter(([, value]) => value !== undefined)
   const thresholds = { ...DEFAULT_HEALTH_THRESHOLDS, ...Object.fromEntries(configured) }
-  try {
-    return await use({ ...run, options: { replay, store, thresholds } })
-  } finally {
-    for (const each of [backups, strandedToRead, strandedToCreate]) await each?.close()
-  }
-}
-
-interface PairWrites {
-  /** The active cluster according to kdr's topic `__kdr_pair`, or null if that topic could not be read. */
-  readonly active: string | null
-  readonly clusters: Readonly<Record<string, WriteAccess>>
-  /** Whether applications may be able to write to both clusters. */
-  readonly both: boolean
-}
-
-/** Finds out from a survey which of the two clusters applications can write to. */
-export const judgePairWrites = (survey: Survey): PairWrites => {
-  const { from, to, record } = getPair(survey)
-  const [source, target] = [judgeWriteAccess(survey, 'source'), judgeWriteAccess(survey, 'target')]
-  const active = getPairRecord(survey).active === to.alias ? to : from
-  return {
-    active: record.known ? active.cluster : null,
-    clusters: { [from.cluster]: source, [to.cluster]: target },
-    both: [source, target].every((access) => access === 'open' || access === 'unknown'),
-  }
-}
-
-const ACCESS_TEXTS: Readonly<Record<WriteAccess, string>> = {
-  open: 'is open',
-  fenced: 'is fenced',
-  down: 'is down',
-  unknown: 'cannot be seen',
-}
-
-const listWritesRows = ({ active, clusters, both }: PairWrites): readonly (readonly [string, string])[] => {
-  const states = Object.entries(clusters).map(([cluster, access]) => `${cluster} ${ACCESS_TEXTS[access]}`)
-  return [
-    ['active', active ?? 'not known'],
-    ['writes', `${states.join(', ')}${both ? ': BOTH CLUSTERS MAY TAKE WRITES from a client that reaches them' : ''}`],
-  ]
-}
-
-const listReportRows = ({ groups, stranded, open }: Spelt<PairReport>): readonly (readonly [string, string])[] =>
-  compact<readonly [string, string]>([
-    stranded !== null && [
-      'stranded',
-      stranded.archive === null
-        ? 'none'
-        : `${stranded.exact ? '' : 'at most '}${plural(stranded.records, 'record')}, ${stranded.replayed} replayed; ` +
-          `saved as ${stranded.archive}`,
-    ],
-    ...listRereadLines(groups.map(({ name, ...rest }) => ({ ...rest, group: name, bookmarkAge: null }))).map(
-      (line) => ['groups', line] as const,
-    ),
-    ...open.map((line) => ['open', line] as const),
-  ])
-
-/**
- * Collects the report of a move. It says where applications can write, even if the run has failed. An "open" item is
- * something that the operator still has to do or to know.
- */
-export const createPairReporter = (columns = 120) => {
-  let report: Spelt<PairReport> | null = null
-  let writes: PairWrites | null = null
-  const sink: EventSink = (event) => {
-    if (event.type === 'step.settled' && event.step === PAIR_REPORT_STEP_ID)
-      report = decodeJournalValue(event.target) as Spelt<PairReport> | null
-  }
-
-  return {
-    sink,
-    report: () => report,
-    setSurvey: (survey: Survey | null): void => {
-      writes = survey?.pair === undefined ? null : judgePairWrites(survey)
-    },
-    addOpenItem: (text: string): void => {
-      report &&= { ...report, open: [text, ...report.open] }
-    },
-    json: (run: Readonly<Record<string, unknown>>) => ({ ...run, pair: report, writes }),
-    lines: (): readonly string[] => {
-      const rows = [
-        ...(writes === null ? [] : listWritesRows(writes)),
-        ...(report === null ? [] : listReportRows(report)),
-      ]
-      return rows.length === 0 ? [] : ['', ...formatLabelledValues(rows, columns)]
-    },
-  }
+  const options: PairRunOptions = { replay, store, thresholds }
+  return { pair, world, home: pair.worlds[primary.alias], runbook, options }
 }
 
 const FINAL_SURVEY_TIMEOUT_MS = seconds(20)
 
-/** Runs a failover or failback, as a new run, a dry run or a resume, and prints its result. */
-export const runPairMove = async (
-  invocation: ApprovalInvocation,
-  settings: PairSettings,
-  request: PairRunRequest,
-  runMode: { readonly dryRun?: boolean | undefined; readonly resumed?: ResumedRun },
-): Promise<ExitName> => {
-  const { dryRun = false, resumed } = runMode
-  const past = resumed?.past
-  // Parse these flags only for their errors, so that a typo is reported before the clusters are opened.
-  parseForcedGuards(invocation)
-  parseGrants(invocation)
+export const mayHaveMoved = ({ outcome }: RunResult): boolean => outcome !== 'refused' && outcome !== 'declined'
 
-  const pair = await openPair(invocation, settings, dryRun ? 'read' : 'write')
-  const reporter = createPairReporter(invocation.terminal.columns)
-  const execute = async ({ world, scenario, options }: PairRun, session: RunSession): Promise<RunResult> => {
-    if (dryRun) {
-      const { rehearse } = await import('../../engine/rehearsal.ts')
-      return rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
-    }
-
-    session.recall(past?.lines ?? [])
-    const { baseline: _, ...built } = await buildRunDeps(invocation, world, session, {
-      scenario,
-      options,
-      // `look`: check only for read access to the platform, such as Kubernetes, before the run.
-      need: 'look',
-      resumed,
-      storeOf: settings.primary.cluster,
-    })
-
-    const deps = { ...built, notifier: await openRunNotifier(invocation, pair.worlds[settings.primary.alias] ?? world) }
-    const { executeRun } = await import('../../engine/runner.ts')
-    const result = await executeRun(deps, past?.run)
-
-    // kdr cannot redirect the clients itself. That takes a step of the team, and one that is `withheld` has not run.
-    if (!session.ownSteps(scenario.id).some(({ anchor, withheld }) => anchor === 'redirect' && !withheld))
-      reporter.addOpenItem(`no step of yours redirects the clients: point them to ${reporter.report()?.to}`)
-
-    // After a failure, read the clusters again for the report: the run's last survey may be older than its last change.
+export const prepareMove = async (scope: RunScope, plan: MoveRunPlan): Promise<PreparedRun<PairRunOptions>> => {
+  const move = await openMove(scope, plan)
+  const { world } = move
+  // After a failure, read the clusters again for the result: the run's last survey may be older than its last change.
+  const conclude = async (result: RunResult): Promise<RunResult> => {
+    if (scope.dryRun || result.exit === 'ok' || !mayHaveMoved(result)) return result
     const signal = world.ports.clock.deadline(FINAL_SURVEY_TIMEOUT_MS)
-    const surveyAgain = () => world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey)
-    const hasChanged = result.outcome !== 'refused' && result.outcome !== 'declined'
-    if (hasChanged) reporter.setSurvey(result.exit === 'ok' ? result.survey : await surveyAgain())
-    return result
+    return { ...result, survey: await world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey) }
   }
-
-  return withPairRun(invocation, pair, request, async (run) => {
-    const session = await openRunSession(invocation, run.world, dryRun, reporter)
-    try {
-      return session.finish(await execute(run, session))
-    } finally {
-      session.close()
-    }
-  }).finally(pair.close)
+  return { ...move, session: await scope.openSession(world, plan), need: 'look', skipsBaseline: true, conclude }
 }

@@ -4,18 +4,12 @@
 import type { BackupCriteria } from '../../backup/choose/candidates.ts'
 import { explainReadFailure } from '../../backup/choose/rebuild.ts'
 import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
-import type { Invocation } from '../../cli/invocation.ts'
-import {
-  type ChosenStore,
-  chooseStoreByLocation,
-  findBackupStore,
-  loadDecryptionKeys,
-  withStore,
-} from '../../cli/wiring/backup-store.ts'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type Millis, seconds } from '../../units.ts'
+import { findStore } from '../backups.ts'
+import type { OperationPorts, StoreAccess } from '../ports.ts'
 import type { World } from '../world.ts'
 
 /** The timeout for asking the cluster for its id. It is short, because a lost cluster never answers. */
@@ -65,20 +59,19 @@ interface CriteriaRequest extends Pick<BackupCriteria, 'name' | 'toTime'> {
 
 /** Collects the facts by which a backup is recognised as one of this cluster. */
 export const buildBackupCriteria = async (
-  invocation: Invocation,
+  { stores, interrupt: { signal } }: OperationPorts,
   world: World,
-  chosen: ChosenStore,
+  chosen: StoreAccess,
   request: CriteriaRequest,
 ): Promise<BackupCriteria> => {
   const { name, toTime, lost } = request
   const { ports } = world
-  const { signal } = invocation.interruption
 
   // If the cluster is lost, a new, empty one may answer in its place. Its id and start time help to rule out its
   // backups.
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
   // If the store came from the path of a backup, the suggested command must name that folder too.
-  const folder = findBackupStore(invocation)?.where === chosen.where ? '' : `${chosen.where}/`
+  const folder = findStore(stores)?.where === chosen.where ? '' : `${chosen.where}/`
   const command = (backup: string): Message => kdr('recover', 'complete-loss', '--backup', `${folder}${backup}`)
 
   return {
@@ -97,21 +90,17 @@ export const buildBackupCriteria = async (
 /** Wraps `source`, so that its error for a damaged backup or a wrong key names the next best backup. */
 export const withNextBestBackupHint = (
   source: ArchiveSource,
-  invocation: Invocation,
+  ports: OperationPorts,
   world: World,
   backup: RestoreOptions,
 ): ArchiveSource => ({
   open: async (name, progress, signal, route) => {
     const explain = async (error: unknown): Promise<never> => {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
-      const chosen = chooseStoreByLocation(invocation, backup.store)
-      throw await withStore(chosen, async (store) => {
-        const criteria = await buildBackupCriteria(invocation, world, chosen, {
-          name,
-          toTime: backup.toTime,
-          lost: true,
-        })
-        return explainReadFailure({ store, criteria, opener: await loadDecryptionKeys(chosen), signal }, error)
+      const chosen = ports.stores.at(backup.store)
+      throw await chosen.use(async (store) => {
+        const criteria = await buildBackupCriteria(ports, world, chosen, { name, toTime: backup.toTime, lost: true })
+        return explainReadFailure({ store, criteria, opener: await chosen.loadKeyring(), signal }, error)
       })
     }
 

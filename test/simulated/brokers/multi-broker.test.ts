@@ -1,6 +1,5 @@
 // The multi-broker list in the simulated world: majorities lost in every way, both kinds of cluster.
 import { describe, expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -9,6 +8,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
 import type { MisbehaviourOptions } from '../misbehaviour.ts'
+import { runDrill } from '../operations.ts'
 import { openStaggeredOutage } from '../staggered-outage.ts'
 
 const PAIRS = { name: 'pairs', partitions: 3, replicationFactor: 2, configs: { 'min.insync.replicas': '1' } }

@@ -1,11 +1,11 @@
 // The single-broker list in the simulated world: every fault, both kinds of cluster, every way of driving it.
 import { describe, expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 
 const MODES = ['zookeeper', 'kraft'] as const
 const FAULTS: readonly Fault[] = ['kill-broker', 'hang-broker', 'wipe-broker', 'stop-broker']

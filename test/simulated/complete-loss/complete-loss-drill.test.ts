@@ -1,8 +1,6 @@
 // The drill of a complete loss: it saves its ledger in two backups, loses everything, and has every record back that
 // they have.
 import { describe, expect, it } from 'vitest'
-import { openVerifiedChain } from '../../../src/backup/read/chain.ts'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { createDrillBackups } from '../../../src/drill/prepare.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
@@ -12,12 +10,13 @@ import type { Fault } from '../../../src/ports/faults.ts'
 import { completeLossScenario } from '../../../src/scenarios/complete-loss/index.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions } from '../../../src/scenarios/scenario.ts'
+import { loadRunbook, type RecoveryOptions } from '../../../src/scenarios/scenario.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 
 const MODES = ['zookeeper', 'kraft'] as const
 const OTHERS = SCENARIOS.filter(({ id }) => id !== completeLossScenario.id)
@@ -37,15 +36,7 @@ const late = ({ write }: Pick<RunDeps<RecoveryOptions>, 'write'>): RunDeps<Recov
 const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) => void = () => {}, slow = false) => {
   const simulation = openSimulation({ mode, applications: [{ name: 'app1', topic: 'app-events' }] })
   const [store, copy] = [createMemoryStore(), createMemoryStore()]
-  const scenario = await loadRunbook(completeLossScenario, {
-    ...NO_SCENARIO_SOURCES,
-    archives: {
-      open: async (name, progress, signal) => ({
-        archives: await openVerifiedChain(store, name, null, progress, signal),
-        lossy: null,
-      }),
-    },
-  })
+  const scenario = await loadRunbook(completeLossScenario)
   const { deps: prompt } = composeRun(simulation, { scenario, approver: createDrillApprover(true) })
   const deps = slow ? { ...prompt, write: late(prompt) } : prompt
   let removed = false
@@ -54,7 +45,7 @@ const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) =
   }
   const save = createDrillBackups(deps, {
     stores: [store, copy],
-    kdrVersion: '0',
+
     application: { name: 'app1', url: 'http://app1', topic: 'app-events' },
     deployment: [],
     remove,
@@ -81,6 +72,14 @@ const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) =
   }
 }
 
+const spoilIncrement =
+  (spoil: (bytes: Buffer) => Buffer) =>
+  ({ objects }: MemoryStore) => {
+    const [name = '', bytes = Buffer.alloc(0)] =
+      [...objects].find(([file]) => file.startsWith('incremental') && file.endsWith('.tar.gz')) ?? []
+    objects.set(name, spoil(bytes))
+  }
+
 describe.each(MODES)('a drill of complete loss in %s', (mode) => {
   it('passes with every backed-up record restored, and loses only records written after the backup', async () => {
     const { report, removed, kept } = await drill(mode)
@@ -105,12 +104,20 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
     expect(report.assessment.lost).toBe(report.ledger.lost)
   })
 
+  it('refuses a backup that is cut off before it starts a run, as the recovery in an incident does', async () => {
+    await expect(
+      drill(
+        mode,
+        spoilIncrement((bytes) => bytes.subarray(0, -1)),
+      ),
+    ).rejects.toMatchObject({ exit: 'corrupt' })
+  })
+
   it('fails if a backup is damaged, and keeps the backups for a resume', async () => {
-    const { report, removed } = await drill(mode, ({ objects }) => {
-      const [name = '', bytes = Buffer.alloc(0)] =
-        [...objects].find(([file]) => file.startsWith('incremental') && file.endsWith('.tar.gz')) ?? []
-      objects.set(name, bytes.subarray(0, bytes.length - 1))
-    })
+    const { report, removed } = await drill(
+      mode,
+      spoilIncrement((bytes) => bytes.fill(0xff, 600, 640)),
+    )
     expect(report.problems).toContainEqual(expect.stringContaining('the outcome is failed instead of recovered'))
     expect(removed).toBe(false)
   })

@@ -1,7 +1,6 @@
 // Brokers that were scaled to 0, in a StatefulSet that starts them in order: the broker with the data would start last,
 // and the first pod may never be ready.
 import { describe, expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -12,6 +11,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 
 const scaled = async (mode: 'zookeeper' | 'kraft') => {
   const simulation = openSimulation({ mode, set: true })

@@ -1,14 +1,13 @@
 // The last lines of a run: one whole command that leads on, or a repair by hand.
-
 import { expect, it } from 'vitest'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { parseGrants, readTypedCommand, type SessionInvocation } from '../../../src/cli/run/approval.ts'
-import { resolveScenario } from '../../../src/cli/run/scenario.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { act, inspect, type Step } from '../../../src/engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../src/model/advice.ts'
 import { type CommandSelection, splitShellWords } from '../../../src/model/kdr-command.ts'
+import { resolveScenario } from '../../../src/operations/recover/options.ts'
 import { readRunSummary } from '../../../src/report/history.ts'
 import { loadRunbook } from '../../../src/scenarios/scenario.ts'
 import { seconds } from '../../../src/units.ts'

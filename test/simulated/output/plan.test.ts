@@ -2,7 +2,6 @@
 import { describe, expect, it } from 'vitest'
 import { formatGateScreen } from '../../../src/cli/output/question.ts'
 import { loadTextStyle, measureColumns } from '../../../src/cli/output/text.ts'
-import { runDrill } from '../../../src/drill/drill.ts'
 import type { Approver, ChangePlan } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type RunbookPart, type Step } from '../../../src/engine/step.ts'
@@ -19,6 +18,7 @@ import {
 } from '../../helpers/lamps.ts'
 import { composeRebuild, openLostCluster } from '../complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 
 const layout = {
   terminal: { columns: 80, rows: 24, unicode: true },

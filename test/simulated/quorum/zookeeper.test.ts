@@ -1,7 +1,6 @@
 // The quorum's list in the simulated world: every case of ZooKeeper and of KRaft's controllers, under a ledger, in
 // a dry run, without a grant, and against clusters that have become other ones.
 import { describe, expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { checkClusterHealth } from '../../../src/judgement/health.ts'
@@ -15,6 +14,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { quorumRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 import type { Simulation } from '../simulation.ts'
 
 const scenario = { scenario: quorumRunbook }

@@ -1,7 +1,6 @@
 // The schema registry's list in the simulated world: every cause, every branch of the restore, every way of driving it.
 import { describe, expect, it } from 'vitest'
 import { serializeSchemaManifest, sortSchemasForImport } from '../../../src/backup/format/schema-manifest.ts'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { prepareDrillSchemas } from '../../../src/drill/prepare.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
@@ -22,6 +21,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { registryRunbook } from '../../helpers/runbooks.ts'
 import { formatSchemaVersions, SAMPLE_VERSIONS } from '../../helpers/sample-schemas.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 import { exportManifestFile, openWithSchemas, REGISTRY_URLS, readServedVersions } from '../registry-setup.ts'
 import type { Simulation } from '../simulation.ts'
 

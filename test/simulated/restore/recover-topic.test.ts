@@ -8,7 +8,6 @@ import { isSavedCopy } from '../../../src/backup/read/chain-ids.ts'
 import { loadManifestPair } from '../../../src/backup/read/read-archive.ts'
 import { partitionByMurmur2 } from '../../../src/backup/recover/route-records.ts'
 import { chooseTopicSources } from '../../../src/backup/recover/topic-sources.ts'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { prepareDataDrill } from '../../../src/drill/prepare-data.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -20,6 +19,7 @@ import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { numbered, Shop, toStoreSources } from '../data-recovery-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 import { backUpSimulation, composeRestore } from '../restore-setup.ts'
 
 const [OLD, NEW, NEWER, BAD] = [numbered('old', 30), numbered('new', 12), numbered('newer', 9), numbered('bad', 7)]
@@ -367,7 +367,6 @@ it.each([
   const { deps } = composeRun(simulation, { scenario: await loadRunbook(entry, toStoreSources(store)) })
   const backups = {
     stores: [store],
-    kdrVersion: '0',
     application: null,
     deployment: [],
     remove: async () => {},

@@ -1,7 +1,5 @@
 // What holds for every scenario there is, and for each that will be: found out by going through the registry.
-
 import { describe, expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import { prepareDrillSchemas } from '../../../src/drill/prepare.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import type { ApprovalGrants, RunDeps, RunResult } from '../../../src/engine/interaction.ts'
@@ -18,6 +16,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { sampleUnknownVariants } from '../../helpers/repetitions.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
+import { runDrill } from '../operations.ts'
 import type { Simulation } from '../simulation.ts'
 
 const MODES = ['zookeeper', 'kraft'] as const

@@ -2,10 +2,11 @@
 import type { CommanderError } from 'commander'
 import { expect, it } from 'vitest'
 import { loadCommandTree } from '../../../src/cli/command-loader.ts'
-import { resolveScenario } from '../../../src/cli/run/scenario.ts'
+import { adviseOnNamespace } from '../../../src/cli/flags.ts'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
 import { toUsageError } from '../../../src/cli/usage-errors.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
+import { resolveScenario } from '../../../src/operations/recover/options.ts'
 
 const explain = async (line: string) => {
   const program = await loadCommandTree(buildCommandTree('0', async () => {}))
@@ -68,7 +69,7 @@ it.each([
 })
 
 it('advises --namespace if the word after -n is not a scenario', () => {
-  expect(() => resolveScenario('kafka', ['recover', '-n', 'kafka'])).toThrow(
+  expect(() => resolveScenario('kafka', adviseOnNamespace(['recover', '-n', 'kafka'], 'kafka'))).toThrow(
     expect.objectContaining({ hint: expect.stringContaining('--namespace kafka') }),
   )
 })

@@ -1,8 +1,8 @@
 // After a failed recovery, a drill scales the stopped nodes up again.
 import { expect, it } from 'vitest'
-import { runDrill } from '../../../src/drill/drill.ts'
 import type { FaultInjector } from '../../../src/ports/faults.ts'
 import { composeRun, makeGrantApprover, openSimulation } from '../../simulated/harness.ts'
+import { runDrill } from '../../simulated/operations.ts'
 
 const drilled = async (approver: Parameters<typeof composeRun>[1]) => {
   const simulation = openSimulation({ mode: 'kraft' })

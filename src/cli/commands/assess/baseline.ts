@@ -10,6 +10,7 @@ import type { AssessBaseline } from '../../../judgement/loss/partition.ts'
 import { kdr } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { SAVED_SURVEY_FILE, type SavedSurvey } from '../../../model/saved-survey.ts'
+import { resolveBackupName, toBackupName } from '../../../operations/backup-names.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
 import {
   type BaselineCutoff,
@@ -25,13 +26,7 @@ import { type Instant, parseInstant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatUtcTime } from '../../output/text.ts'
-import {
-  chooseBackupStore,
-  findBackupStore,
-  resolveBackupName,
-  toBackupName,
-  withStore,
-} from '../../wiring/backup-store.ts'
+import { chooseBackupStore, findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalFileReader, withWorld } from '../../wiring/world.ts'

@@ -3,11 +3,12 @@
 import { sealBackup } from '../../../backup/shards/seal.ts'
 import type { ExitName } from '../../../errors.ts'
 import { advise } from '../../../model/advice.ts'
+import { formatStoreLockHolder } from '../../../operations/world.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseBackupStore, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
-import { formatStoreLockHolder, openLocalState } from '../../wiring/world.ts'
+import { openLocalState } from '../../wiring/world.ts'
 import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/setup.ts'
 
 export const spec = defineCommand({

@@ -11,7 +11,6 @@ import type { LabProfile, LabVersion } from '../../../model/lab.ts'
 import type { World } from '../../../operations/world.ts'
 import type { Fault, FaultInjector } from '../../../ports/faults.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
-import type { WritePorts } from '../../../ports/world.ts'
 import type { CommonOptions, OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
@@ -22,7 +21,7 @@ import type { STANDBY_FLAGS } from '../lab/lab.ts'
 
 export interface DrillCluster {
   readonly world: World
-  readonly write: WritePorts
+
   readonly faults: FaultInjector
   /** The version of Kafka, for the report. */
   readonly kafka: string

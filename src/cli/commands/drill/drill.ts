@@ -2,13 +2,17 @@
 //
 // The drill writes records to a test topic (the ledger) throughout, and checks afterwards that no acknowledged record
 // is lost.
-
-import { compact } from '../../../collections.ts'
+import { compact, pick } from '../../../collections.ts'
 import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
 import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
 import { prepareDataDrill } from '../../../drill/prepare-data.ts'
 import { createProtectedDrill } from '../../../drill/protected-drill.ts'
-import { type DrillReport, MAX_PROTECTED_LOSS_SECONDS, storeDrillReport } from '../../../drill/report.ts'
+import {
+  type DrillDeps,
+  type DrillReport,
+  MAX_PROTECTED_LOSS_SECONDS,
+  storeDrillReport,
+} from '../../../drill/report.ts'
 import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
@@ -16,10 +20,10 @@ import { type ExitName, errorMessage, hasCode, usageError } from '../../../error
 import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
 import { nameCommand } from '../../../model/kdr-command.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
-import { createBaselineCapture } from '../../../operations/saved-survey.ts'
+import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
+import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
-import { listPastRtoSeconds } from '../../../report/history.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
+import type { RecoveryOptions, Scenario } from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -27,9 +31,9 @@ import { writeUnfinishedJunit } from '../../output/junit.ts'
 import type { AdviceLayout } from '../../output/next.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { printLines, printWrapped, type TextStyle } from '../../output/text.ts'
-import { canAskOperator, createPrompter, STOP_ON_FAILURE } from '../../run/approval.ts'
-import { buildScenarioOptions, resolveScenario, withClusterTitle } from '../../run/scenario.ts'
-import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '../../run/session.ts'
+import { canAskOperator, createPrompter } from '../../run/approval.ts'
+import { openOperationPorts } from '../../run/ports.ts'
+import { openRunSession } from '../../run/session.ts'
 import { refineSelection } from '../../terminal.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
@@ -91,6 +95,7 @@ export const spec = defineCommand({
 })
 
 type DrillInvocation = InvocationOf<typeof spec>
+type DrillSession = Awaited<ReturnType<typeof openRunSession>>
 
 const formatAcceptedLoss = (names: readonly string[]): string =>
   names.includes(ALL_PARTITIONS)
@@ -152,7 +157,7 @@ const formatDrillReport = (
 const runDrillOn = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,
-  session: RunSession,
+  session: DrillSession,
   scenario: Scenario,
   fault: Fault,
 ): Promise<ExitName> => {
@@ -162,22 +167,29 @@ const runDrillOn = async (
   const { prepares, grantsLoss } = scenario.drill.faults[fault] ?? {}
   const backups =
     prepares === undefined || prepares === 'schemas' ? null : await openDrillBackups(invocation, drillCluster)
-  const runbook = await loadRunbook(withClusterTitle(scenario, drillCluster.world), {
-    ...NO_SCENARIO_SOURCES,
-    ...(backups && { archives: backups.source, openStore: backups.openStore }),
-  })
-  const deps = await buildDrillDeps(
+  const operations = await openDrillPorts(
     invocation,
     drillCluster,
     session,
-    runbook,
     prepares === 'backups' || grantsLoss === true,
   )
+  const { ports, write } = drillCluster.world
+  if (write === null) throw new Error('a drill needs a world with a write half')
+  const deps: DrillDeps = {
+    ...pick(operations.localState, ['store', 'actor']),
+    ...pick(terminal, ['redact', 'selection']),
+    ports,
+    write,
+    observe: session.observe,
+    interrupt: operations.interrupt,
+  }
 
   const onPhase = (line: Message) => printDrillProgress(invocation, line)
   const protect = backups && invocation.options.protect ? createProtectedDrill(deps, backups, onPhase) : null
   const report = await runDrill({
     deps,
+    scenario,
+    operations,
     ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
     ...(backups && {
       save:
@@ -201,7 +213,7 @@ const runDrillOn = async (
   if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, view, session.style, terminal))
   else terminal.json(report)
   writeDrillJunit(invocation, report)
-  await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
+  await recordDrillResult(invocation, drillCluster, report, operations.localState.clock.now())
   if (report.result === 'PASS') return 'ok'
   return report.outcome === 'unknown' ? 'unknown' : 'failed'
 }
@@ -247,7 +259,9 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
     const fault = namedFault ?? chooseDefaultFault(scenario, drillCluster)
     requirePossibleFault(fault, scenario, drillCluster)
     requireLossGrant(invocation, scenario, fault)
-    const session = await openRunSession(invocation, drillCluster.world, false)
+    const { allow: _, ...flags } = invocation.options
+    const plan = { kind: 'recovery', scenario, choices: {} } as const
+    const session = await openRunSession(invocation, drillCluster.world, { plan, dryRun: false }, { flags })
     return await runDrillOn(invocation, drillCluster, session, scenario, fault).finally(() => session.close())
   } finally {
     await drillCluster.close()
@@ -307,7 +321,7 @@ const getExpectedResult = (
   { drill: { faults } }: Scenario,
   fault: Fault,
   { world }: DrillCluster,
-): NonNullable<DrillRequest<RecoveryOptions>['expects']> => {
+): NonNullable<DrillRequest['expects']> => {
   const { refusedOn = [], ...expected } = faults[fault] ?? {}
   return refusedOn.includes(world.ports.platform.kind) ? { ...expected, outcome: 'refused' } : expected
 }
@@ -362,36 +376,32 @@ const openDrillQuestions = (
   }
 }
 
-/** Builds the same dependencies as in an incident. Without --ask, the drill approves every change itself. */
-const buildDrillDeps = async (
+/** Returns the ports of an incident, on the drill's cluster. Without --ask, the drill approves every change itself. */
+const openDrillPorts = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,
-  session: RunSession,
-  runbook: RunDeps<RecoveryOptions>['scenario'],
+  session: DrillSession,
   /**
    * Whether the drill approves a loss of records without --allow lose-data. It does so if only its own records since
    * its last backup can be lost, or if it checks afterwards that none was lost.
    */
   approvesLoss: boolean,
-): Promise<RunDeps<RecoveryOptions>> => {
-  const { world, write } = drillCluster
-  const store = drillCluster.store ?? session.localState.store
-  const { identity } = await world.ports.platform.identity(invocation.interruption.signal)
-
-  return {
-    ...buildRehearsalDeps(invocation, world, session, runbook, buildScenarioOptions(world.settings, {})),
-    write,
-    baseline: createBaselineCapture(world),
-    store,
-    lock: world.lock,
-    notifier: await openRunNotifier(invocation, world, true),
-    approver: createDrillApprover(approvesLoss || invocation.options.allow === 'lose-data'),
-    failureHandler: STOP_ON_FAILURE,
-    ...(invocation.options.ask && openDrillQuestions(invocation, drillCluster, session.style)),
+): Promise<OperationPorts> => {
+  const { world, store } = drillCluster
+  const { allow, ask } = invocation.options
+  const ports = await openOperationPorts(invocation, { flags: {} })
+  const operator: RunOperator = {
     mode: 'drill',
-    takeOver: null,
-    pastRunsSeconds: listPastRtoSeconds(store, runbook.id, identity),
-    pace: RUN_PACE,
-    timeout: world.timeout,
+    skipsPermissionCheck: true,
+    notifier: await openRunNotifier(invocation, world, true),
+    approver: createDrillApprover(approvesLoss || allow === 'lose-data'),
+    ...(ask && openDrillQuestions(invocation, drillCluster, session.style)),
+  }
+  return {
+    ...onOpenWorld(ports, world),
+    localState: { ...ports.localState, ...(store && { store }) },
+    // The drill prints a result of its own.
+    openSession: async () => ({ ...pick(session, ['events', 'connect']), openOperator: async () => operator }),
+    showCandidates: () => {},
   }
 }

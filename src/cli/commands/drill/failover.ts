@@ -10,25 +10,26 @@ import { type PairDrillRequest, type PairDrillResult, runPairDrill } from '../..
 import { createDrillBackup } from '../../../drill/prepare.ts'
 import type { DrillReport } from '../../../drill/report.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
-import { executeRun } from '../../../engine/runner.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { LabPair } from '../../../model/lab.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
-import { createPairReporter, withPairRun } from '../../../operations/move/prepare.ts'
+import { move } from '../../../operations/move/move.ts'
+import type { OperationPorts } from '../../../operations/ports.ts'
+import type { PairWorld } from '../../../operations/world.ts'
 import { type FaultInjector, PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
 import { plural } from '../../../units.ts'
-import { VERSION } from '../../../version.ts'
 import type { Invocation } from '../../invocation.ts'
 import { combineSinks } from '../../output/renderers.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { loadTextStyle, printLines } from '../../output/text.ts'
-import { buildRunDeps, openRunSession } from '../../run/session.ts'
+import { createPairReporter } from '../../run/pair-report.ts'
+import { openOperationPorts } from '../../run/ports.ts'
 import { chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
 import { getLabsFolder, type LabLookup } from '../../wiring/cluster-names.ts'
 import { createNamespacePair, getLabPaths, loadDrillClients, loadLabApi } from '../../wiring/labs.ts'
-import { openPair, type PairWorld } from '../../wiring/pair.ts'
+import { openPair } from '../../wiring/pair.ts'
 import { openLabLookup, openLocalState } from '../../wiring/world.ts'
 import { formatFaultList, toStandbyOptions } from '../lab/lab.ts'
 import {
@@ -131,28 +132,29 @@ const chooseFault = ({ options }: DrillClusterInvocation): PairDrillFault | null
 }
 
 /** Returns the function that runs a failover or failback as its command does, but approves every change itself. */
-const createMover =
-  (given: Invocation, pair: PairWorld, store: string): PairDrillRequest['move'] =>
-  (kind, sink) => {
-    const invocation = { ...given, options: { nonInteractive: true } }
-    return withPairRun(invocation, pair, { kind, store }, async ({ world, scenario, options }) => {
-      const reporter = createPairReporter()
-      const session = await openRunSession(invocation, world, false, reporter)
-      try {
-        const { baseline: _, ...deps } = await buildRunDeps(invocation, world, session, {
-          scenario,
-          options,
-          // `look`: check only for read access to the platform, such as Kubernetes, before the run.
-          need: 'look',
-        })
-        const events = combineSinks(deps.events, sink)
-        const result = await executeRun({ ...deps, events, approver: createDrillApprover(true), mode: 'drill' })
-        return { result, claims: reporter.report() }
-      } finally {
-        session.close()
-      }
-    })
+const createMover = async (
+  invocation: Invocation,
+  pair: PairWorld,
+  store: string,
+): Promise<PairDrillRequest['move']> => {
+  const ports = await openOperationPorts(invocation, { flags: { nonInteractive: true } })
+  const drillPorts: OperationPorts = {
+    ...ports,
+    openPair: async () => ({ ...pair, close: async () => {} }),
+    openSession: async (...request) => {
+      // The drill prints a result of its own.
+      const { finish: _, ...session } = await ports.openSession(...request)
+      const drill = { approver: createDrillApprover(true), mode: 'drill' } as const
+      return { ...session, openOperator: async (...run) => ({ ...(await session.openOperator(...run)), ...drill }) }
+    },
   }
+  return async (kind, sink) => {
+    const reporter = createPairReporter()
+    const onEvent = combineSinks(reporter.sink, sink)
+    const result = await move({ move: kind, pair: pair.ports.settings.name, store, onEvent }, drillPorts)
+    return { result, claims: reporter.report() }
+  }
+}
 
 const buildReport = (
   { pair, kafka, phases }: DrillPair,
@@ -215,9 +217,7 @@ const drillPair = async (
     rmSync(folder, { recursive: true, force: true })
     const store = await openBackupStore(chooseStoreByLocation(invocation, folder), { create: true })
     const deps = { ports, interrupt: interruption, actor }
-    await createDrillBackup(deps, { kdrVersion: VERSION }, { type: 'full', topics: ['*'], store }).finally(() =>
-      store.close(),
-    )
+    await createDrillBackup(deps, { type: 'full', topics: ['*'], store }).finally(() => store.close())
   }
 
   const result = await runPairDrill({
@@ -226,7 +226,7 @@ const drillPair = async (
     write: pair.write ?? {},
     faults: lab.faults,
     backUp,
-    move: createMover(invocation, pair, folder),
+    move: await createMover(invocation, pair, folder),
     onPhase: (line) => (terminal.quiet ? undefined : terminal.err(`drill: ${line}`)),
     signal: interruption.signal,
   })

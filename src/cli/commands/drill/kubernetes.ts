@@ -28,7 +28,6 @@ const findSampleApplication = async ({ ports }: World, signal: AbortSignal): Pro
 const toDrillCluster = async (world: World, kafka: string, invocation: Invocation): Promise<DrillCluster> => {
   const { env, interruption } = invocation
   const { platform } = world.settings
-  if (world.write === null) throw new Error('a drill needs a world with a write half')
   if (platform.kind !== 'kubernetes')
     throw usageError(
       `${world.name} runs on ${platform.kind}, not on kubernetes`,
@@ -40,18 +39,7 @@ const toDrillCluster = async (world: World, kafka: string, invocation: Invocatio
   const saveFile = createDrillFileSaver(env, world.name)
   const deployment = world.settings.rebuild?.deployment ?? []
 
-  return {
-    world,
-    write: world.write,
-    faults,
-    kafka,
-    application,
-    deployment,
-    store: null,
-    saveFile,
-    phases: [],
-    close: () => world.close(),
-  }
+  return { world, faults, kafka, application, deployment, store: null, saveFile, phases: [], close: world.close }
 }
 
 /** Returns the image of a broker in place of its version, which Kafka itself does not report. */

@@ -4,8 +4,6 @@
 // go into kdr's state folder, where a resumed recovery finds them again, and also into the store that --store names.
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { openVerifiedChain } from '../../../backup/read/chain.ts'
-import type { ArchiveSource } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import type { DrillBackups } from '../../../drill/prepare.ts'
@@ -13,8 +11,6 @@ import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import { LAB_APPLICATION_TOPIC, type LabService, type LabStandbyOptions } from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
-import type { RecoveryStoreOpener } from '../../../steps/data/context.ts'
-import { VERSION } from '../../../version.ts'
 import type { Invocation } from '../../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
 import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
@@ -94,8 +90,7 @@ const openLabCluster = async (invocation: Invocation, name: string): Promise<Dri
   )
   const world = await composeWorld(chosen, 'write', invocation, { waitsForPlatform: true })
   const lab = findLab(name, getLabsFolder(env))
-  if (world.write === null || lab === null)
-    throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
+  if (lab === null) throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
 
   const application =
     lab.application === null
@@ -103,17 +98,7 @@ const openLabCluster = async (invocation: Invocation, name: string): Promise<Dri
       : { name: lab.application.name, url: `http://${lab.application.address}`, topic: LAB_APPLICATION_TOPIC }
   const [faults, saveFile] = [openLabFaults(lab.stateFile), createDrillFileSaver(env, name)]
 
-  return {
-    world,
-    write: world.write,
-    faults,
-    saveFile,
-    application,
-    kafka: lab.kafka,
-    store: null,
-    phases: [],
-    close: () => world.close(),
-  }
+  return { world, faults, saveFile, application, kafka: lab.kafka, store: null, phases: [], close: world.close }
 }
 
 const openSimulatedCluster = async (
@@ -127,7 +112,7 @@ const openSimulatedCluster = async (
 
   const problem = (await inspectStateFolder(invocation.env)).problem()
   if (problem !== null) invocation.terminal.err(`note: this drill will have no record: ${problem.message}`)
-  const { world, faults, write, store, saveFile, pauseDuring } = await openSimulatedWorld({
+  const { store, ...simulated } = await openSimulatedWorld({
     seed,
     // Start the simulated clock at the real time, because the drill appears in `kdr runs list` among real runs.
     begins: (await openLocalState(invocation.env)).clock.now(),
@@ -141,18 +126,8 @@ const openSimulatedCluster = async (
     ? { name: 'app1', url: 'http://app1', topic: LAB_APPLICATION_TOPIC }
     : null
 
-  return {
-    world,
-    faults,
-    write,
-    store: problem === null ? null : store,
-    saveFile,
-    pauseDuring,
-    application,
-    kafka,
-    phases: [],
-    close: () => world.close(),
-  }
+  const { close } = simulated.world
+  return { ...simulated, store: problem === null ? null : store, application, kafka, phases: [], close }
 }
 
 /**
@@ -223,7 +198,7 @@ const openDrillLab = async (
 /** Deletes everything in a store that has only a drill's backups. */
 const clearStore = async (store: BackupStore, signal: AbortSignal): Promise<void> => {
   const names: string[] = []
-  for (const prefix of ['', 'surveys/', 'resets/'])
+  for (const prefix of ['', 'surveys/', 'resets/', 'reading/', 'verified/', 'restored/'])
     for await (const { name } of store.list({ prefix }, signal)) names.push(name)
   await store.remove([...new Set(names)], signal)
 }
@@ -244,37 +219,20 @@ const openStoreFromFlag = async (invocation: Invocation, cluster: string): Promi
 export const openDrillBackups = async (
   invocation: Invocation,
   { world: { name: cluster }, application, deployment = [] }: DrillCluster,
-): Promise<DrillBackups & { readonly source: ArchiveSource; readonly openStore: RecoveryStoreOpener }> => {
+): Promise<DrillBackups> => {
   const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
   rmSync(folder, { recursive: true, force: true })
   const localStore = await openBackupStore(chooseStoreByLocation({ ...invocation, options: {} }, folder), {
     create: true,
   })
   const namedStore = await openStoreFromFlag(invocation, cluster)
-  // The recovery reads from the store of --store if there is one, and otherwise from the local folder.
-  const recoveryStore = namedStore ?? localStore
-  const source: ArchiveSource = {
-    open: async (name, progress, signal) => ({
-      archives: await openVerifiedChain(recoveryStore, name, null, progress, signal),
-      lossy: null,
-    }),
-  }
-
   const remove = async (): Promise<void> => {
     if (namedStore !== null) await clearStore(namedStore, abortAfter(20_000))
     await Promise.all([namedStore?.close(), localStore.close()])
     rmSync(folder, { recursive: true, force: true })
   }
 
-  const saveOptions = async () => ({ encryption: null, kdrVersion: VERSION, holder: `the drill of ${cluster}` })
-  const openStore = async () => ({ store: recoveryStore, keyring: null, saveOptions })
-  return {
-    openStore,
-    stores: namedStore === null ? [localStore] : [namedStore, localStore],
-    kdrVersion: VERSION,
-    application,
-    deployment,
-    source,
-    remove,
-  }
+  // The recovery reads from the store of --store if there is one, and otherwise from the local folder.
+  const stores = namedStore === null ? ([localStore] as const) : ([namedStore, localStore] as const)
+  return { stores, application, deployment, remove }
 }

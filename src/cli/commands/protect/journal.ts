@@ -9,11 +9,11 @@ import { formatRequirements, requireEffect, toGateFields } from '../../../engine
 import { encodeJournalValue } from '../../../engine/journal-values.ts'
 import { errorMessage } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
+import type { LocalState } from '../../../operations/world.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../report/journal-summary.ts'
 import { days, plural } from '../../../units.ts'
 import { type ApprovalInvocation, parseGrants } from '../../run/approval.ts'
 import { createCommandRunId, type JournalledDeletion, openCommandJournal } from '../../run/command-journal.ts'
-import type { LocalState } from '../../wiring/world.ts'
 import { createInUseLister } from '../backup/prune/in-use.ts'
 
 /** Lists the flags that allow unattended deletions from the backup store `where`. */

@@ -25,7 +25,7 @@ import { type ExitName, errorMessage, onCode, usageError } from '../../../errors
 import { advise, kdr } from '../../../model/advice.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
-import type { World } from '../../../operations/world.ts'
+import type { PairWorld, World } from '../../../operations/world.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
@@ -40,7 +40,7 @@ import {
   withStore,
 } from '../../wiring/backup-store.ts'
 import { parseClusterFlags } from '../../wiring/cluster-names.ts'
-import { listPairs, openPair, type PairWorld, selectPair } from '../../wiring/pair.ts'
+import { listPairs, openPair, selectPair } from '../../wiring/pair.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import {
   buildCreateOptions,

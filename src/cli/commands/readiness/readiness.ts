@@ -46,7 +46,13 @@ import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { markAbandonedMove } from '../../run/abandoned-move.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
-import { chooseBackupStore, loadDecryptionKeys, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
+import {
+  chooseBackupStore,
+  loadDecryptionKeys,
+  toStoreAccess,
+  withoutOutageWait,
+  withStore,
+} from '../../wiring/backup-store.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'
 import { openLocalState, withWorld } from '../../wiring/world.ts'
 import { requireKnownCheckIds } from '../config/check.ts'
@@ -198,7 +204,11 @@ const gatherRestoreFacts = async (
   const { signal } = invocation.interruption
   // If the store does not answer, the check of the backup reports that.
   const chosen = backups.known ? chooseBackupStore(invocation) : null
-  const records = await readRestoreRecords(invocation, chosen)
+  const records = await readRestoreRecords(
+    await openLocalState(invocation.env),
+    chosen && toStoreAccess(chosen),
+    invocation.interruption.signal,
+  )
   const suspendedRetention = await readOrUnknown(signal, 'DescribeConfigs', () =>
     readSuspendedRetention(ports.kafka, survey, records, ports.clock.deadline(surveyTimeout, signal)),
   )

@@ -2,7 +2,6 @@
 //
 // kdr surveys the real cluster, and alters each survey to show the scenario's example of a failure, such as a dead
 // broker. If there is no suitable real cluster, it uses a simulated one.
-
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -14,7 +13,6 @@ import { isKnownAs } from '../../../model/known.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../model/survey.ts'
 import type { World } from '../../../operations/world.ts'
 import type { Scenario } from '../../../scenarios/scenario.ts'
-import { VERSION } from '../../../version.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { chooseStoreByLocation, withStore } from '../../wiring/backup-store.ts'
@@ -23,10 +21,12 @@ import { openSimulatedWorld } from '../../wiring/labs.ts'
 import { openLabLookup, openLocalState, openWorld } from '../../wiring/world.ts'
 import type { spec } from './spec.ts'
 
+type RecoverInvocation = InvocationOf<typeof spec>
+
 interface AssumedFailure {
-  /** The invocation to continue with. For the simulated cluster, it names that cluster's temporary store. */
-  readonly invocation: InvocationOf<typeof spec>
   readonly world: World
+  /** The temporary backup store of the simulated cluster. */
+  readonly store?: string
 }
 
 const needsRegistry = ({ drill }: Scenario): boolean => drill.services?.includes('schema-registry') === true
@@ -35,7 +35,7 @@ const needsRegistry = ({ drill }: Scenario): boolean => drill.services?.includes
  * Opens the simulated cluster. If the scenario needs them, it gets a topic and a group with the names that the operator
  * gave, and a backup of them.
  */
-const openStandIn = async (given: AssumedFailure['invocation'], scenario: Scenario): Promise<AssumedFailure> => {
+const openStandIn = async (given: RecoverInvocation, scenario: Scenario): Promise<AssumedFailure> => {
   const { clock, actor } = await openLocalState(given.env)
   const { signal } = given.interruption
   const options = { seed: 1, mode: 'zookeeper', cluster: 'simulated', begins: clock.now() } as const
@@ -47,7 +47,7 @@ const openStandIn = async (given: AssumedFailure['invocation'], scenario: Scenar
     registries: needsRegistry(scenario) ? 2 : 0,
   })
   // Only a rebuild, and the recovery of a topic or group (the `subject`), read a backup.
-  if (scenario.rebuilds !== true && scenario.subject === undefined) return { invocation: given, world }
+  if (scenario.rebuilds !== true && scenario.subject === undefined) return { world }
 
   const partition = { topic: given.args[1] ?? 'payments', partition: 0 }
   await write.restore.createTopics(
@@ -60,19 +60,16 @@ const openStandIn = async (given: AssumedFailure['invocation'], scenario: Scenar
   await write.restore.commitOffsets(given.options.group ?? 'billing', [position], signal)
   const { createDrillBackup } = await import('../../../drill/prepare.ts')
   const folder = mkdtempSync(join(tmpdir(), 'kdr-simulated-'))
-  const invocation = { ...given, options: { ...given.options, store: folder } }
+
   const deps = { ports: world.ports, interrupt: given.interruption, actor }
-  await withStore(chooseStoreByLocation(invocation, folder), (store) =>
-    createDrillBackup(deps, { kdrVersion: VERSION }, { type: 'full', topics: ['*'], store }),
+  await withStore(chooseStoreByLocation(given, folder), (store) =>
+    createDrillBackup(deps, { type: 'full', topics: ['*'], store }),
   )
-  return { invocation, world: { ...world, close: async () => rmSync(folder, { recursive: true, force: true }) } }
+  return { store: folder, world: { ...world, close: async () => rmSync(folder, { recursive: true, force: true }) } }
 }
 
 /** Opens the real cluster. If there is no suitable one, returns the reason as a string. */
-const openRealCluster = async (
-  invocation: AssumedFailure['invocation'],
-  scenario: Scenario,
-): Promise<World | string> => {
+const openRealCluster = async (invocation: RecoverInvocation, scenario: Scenario): Promise<World | string> => {
   const world = await openWorld(invocation, 'read').catch(async (error: unknown) => {
     if (!hasCode(error, 'no-cluster')) throw error
     if ((await listAllClusters(invocation, await openLabLookup(invocation.env))).clusters.length > 0) throw error
@@ -91,17 +88,15 @@ const openRealCluster = async (
  * Opens the cluster read-only, so that every survey shows the scenario's failure. A survey throws `nothing-seen` if kdr
  * cannot read the part of the cluster that would fail.
  */
-export const assumeFailure = async (
-  given: AssumedFailure['invocation'],
-  scenario: Scenario,
-): Promise<AssumedFailure> => {
+export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario): Promise<AssumedFailure> => {
   const { terminal, options, args } = given
   const announce = (text: string) => printWrapped(terminal, text, terminal.format === 'text' ? 'out' : 'err')
   const realOrReason = await openRealCluster(given, scenario)
   if (typeof realOrReason === 'string') announce(`SIMULATED CLUSTER: ${realOrReason}.`)
 
-  const { invocation, world } =
-    typeof realOrReason === 'string' ? await openStandIn(given, scenario) : { invocation: given, world: realOrReason }
+  const opened: AssumedFailure =
+    typeof realOrReason === 'string' ? await openStandIn(given, scenario) : { world: realOrReason }
+  const { world } = opened
   let isAnnounced = false
 
   const withFailure = (survey: Survey): Survey => {
@@ -122,5 +117,5 @@ export const assumeFailure = async (
     withFailure(
       await world.observe(unique([...STANDARD_ASPECTS, ...(scenario.aspects ?? []), ...aspects]), null, ...rest),
     )
-  return { invocation, world: { ...world, observe, write: null } }
+  return { ...opened, world: { ...world, observe, write: null } }
 }

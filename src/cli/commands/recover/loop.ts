@@ -1,7 +1,6 @@
 // `kdr recover` without a scenario works in a loop: it diagnoses the cluster, runs the recovery that fits, and
 // diagnoses again, until the cluster is healthy or needs a person. The loop itself is `recoverUntilHealthy`. This file
 // gives it the diagnosis and the recoveries, and prints how it has ended.
-
 import { setTimeout as sleep } from 'node:timers/promises'
 import { compact, omitUndefined } from '../../../collections.ts'
 import type { RunEvent } from '../../../engine/events.ts'
@@ -14,6 +13,8 @@ import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
+import type { OperationPorts } from '../../../operations/ports.ts'
+import { resolveScenario } from '../../../operations/recover/options.ts'
 import { needsRunningServers } from '../../../operations/waiting-restore.ts'
 import {
   type DiagnosedState,
@@ -29,15 +30,14 @@ import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } f
 import { openBusyLine } from '../../output/progress.ts'
 import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
-import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
-import { pickStartFlags, resolveScenario, validateScenarioFlags } from '../../run/scenario.ts'
+import { openOperationPorts } from '../../run/ports.ts'
+import { pickStartFlags, validateScenarioFlags } from '../../run/scenario.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
-import type { Terminal } from '../../terminal.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
 import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
 import type { DiagnosisView } from '../diagnose/view.ts'
-import { run as resumeRun } from '../runs/resume.ts'
+import { readRecoveryChoices, recoverOrExplain } from './run-scenario.ts'
 import type { spec } from './spec.ts'
 
 type LoopInvocation = InvocationOf<typeof spec>
@@ -46,10 +46,9 @@ type ViewedState = DiagnosedState & { readonly view: DiagnosisView }
 interface LoopSession {
   readonly invocation: LoopInvocation
   readonly style: TextStyle
-  /** Runs one recovery, as `kdr recover SCENARIO` does. */
-  readonly recover: (invocation: LoopInvocation) => Promise<ExitName>
-  /** What each run would have printed for `--output json`. */
-  readonly documents: unknown[]
+  readonly ports: OperationPorts
+  /** The events of the last run. */
+  events: readonly RunEvent[]
   /** The advice of the last run, while the loop has yet to find out whether it is the next thing to do. */
   advice?: { readonly format: (label: string) => readonly string[]; readonly events: readonly RunEvent[] } | undefined
 }
@@ -112,12 +111,10 @@ const runRecovery = async (
   { scenario, broker, resume, takeOver, isRestore }: RecoveryRequest,
   state: ViewedState,
 ) => {
-  const { invocation, recover, documents } = session
-  const { terminal } = invocation
-  // The loop writes one JUnit report for all runs, so the single run must not write its own.
-  const { junit: _, maxStarts: _size, parallelPods: _policy, ...options } = invocation.options
+  const { invocation, ports } = session
+  const { terminal, options } = invocation
   // A restore starts no groups of brokers, and a plain one has no scenario.
-  const starts = isRestore ? { words: [], options: {} } : pickStartFlags(resolveScenario(scenario), invocation.options)
+  const starts = isRestore ? { words: [], options: {} } : pickStartFlags(resolveScenario(scenario), options)
   const { run, mirror, survey } = state.view
   const recoverWords = [
     'recover',
@@ -157,32 +154,25 @@ const runRecovery = async (
     return { exit: 'ok' as const, events }
   }
 
-  const runInvocation = {
-    ...invocation,
-    options: {
-      ...options,
-      ...starts.options,
-      ...(broker !== null && { broker }),
-      ...omitUndefined({ takeOver }),
-      ifNeeded: true as const,
-    },
-    // Collect the recovery's JSON instead of printing it. The new terminal inherits from the real one, so that its size
-    // stays current.
-    terminal:
-      terminal.format === 'json'
-        ? (Object.create(terminal, { json: { value: (each: unknown) => documents.push(each) } }) as Terminal)
-        : terminal,
-    onRunEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
-    deferNext: (format: (label: string) => readonly string[]) => {
-      session.advice = { format, events }
-    },
+  session.events = events
+  const request = {
+    takeOver: takeOver ?? options.takeOver,
+    onEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
+  }
+  if (resume !== null && !options.dryRun) {
+    const { exit } = await (await import('../../../operations/resume.ts')).resume({ ...request, run: resume }, ports)
+    return { exit, events }
   }
 
-  const running =
-    resume === null || options.dryRun
-      ? recover({ ...runInvocation, args: [scenario] })
-      : resumeRun({ ...runInvocation, args: [resume] })
-  return { exit: await running, events }
+  const entry = resolveScenario(scenario)
+  const { maxStarts, parallelPods, ...others } = readRecoveryChoices(invocation, entry)
+  const choices = { ...others, ...starts.options, ...(broker !== null && { broker }), ifNeeded: true }
+  const exit = await recoverOrExplain(
+    invocation,
+    { ...request, dryRun: options.dryRun, scenario: entry, choices },
+    ports,
+  )
+  return { exit, events }
 }
 
 const END_TEXTS: Readonly<Record<RecoveryEnd, string>> = {
@@ -287,21 +277,26 @@ const toErrorAfterChange = (error: unknown): unknown =>
       })
     : error
 
-/** Diagnoses and recovers in a loop, prints the ending, and returns the exit. `recover` runs one scenario. */
-export const runRecoveryLoop = async (
-  invocation: LoopInvocation,
-  recover: LoopSession['recover'],
-): Promise<ExitName> => {
+/** Diagnoses and recovers in a loop, prints the ending, and returns the exit. */
+export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitName> => {
   const { terminal, options, interruption } = invocation
   if (options.assumeFailure)
     throw usageError('--assume-failure needs a scenario', kdr('recover', 'SCENARIO', '--dry-run', '--assume-failure'))
 
   validateScenarioFlags(null, options)
-  parseForcedGuards(invocation)
-  parseGrants(invocation)
+  // The loop writes one JUnit report and one JSON document for all runs, and prints the only `Next:`.
+  const { junit: _, ...flags } = options
+  const documents: unknown[] = []
+  const ports = await openOperationPorts(invocation, {
+    flags,
+    onJson: (document) => documents.push(document),
+    deferNext: (format) => {
+      session.advice = { format, events: session.events }
+    },
+  })
   if (options.junit !== undefined) writeUnfinishedJunit(options.junit)
 
-  const session: LoopSession = { invocation, recover, style: await loadTextStyle(terminal), documents: [] }
+  const session: LoopSession = { invocation, ports, style: await loadTextStyle(terminal), events: [] }
   let announcedVerdict = ''
   const result = await recoverUntilHealthy({
     diagnose: () => diagnose(session),
@@ -332,7 +327,7 @@ export const runRecoveryLoop = async (
       end,
       exitCode: EXIT_CODES[exit].code,
       loss: result.loss,
-      ...(terminal.format === 'json' && { runs: session.documents }),
+      ...(terminal.format === 'json' && { runs: documents }),
       diagnosis: toDiagnosisJson(state.view),
     })
   return exit

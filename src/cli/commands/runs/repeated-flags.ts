@@ -2,7 +2,6 @@
 //
 // These flags change nothing, because a run keeps the options with which it was approved. So each must have the same
 // value as before. Only --connect-stopped may be added, because it confirms that the Connect workers are stopped now.
-
 import { isDeepStrictEqual } from 'node:util'
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
 import { RESTORE_KINDS } from '../../../backup/restore/restore-run.ts'
@@ -132,15 +131,4 @@ export const requireSameFlags = (
       advise`leave out --${name} to continue the run as it began; to change it, ${first}repeat the first command with ${text}`,
     )
   }
-}
-
-/** Adds --connect-stopped to the options of a resumed rebuild, if the resume was given that flag. */
-export const addConfirmations = (
-  options: RecoveryOptions,
-  words: readonly string[],
-  flags: Readonly<Record<string, Flag>>,
-): RecoveryOptions => {
-  const { rebuild } = options
-  if (!rebuild?.backup || !readTypedFlags(words, flags).has('connect-stopped')) return options
-  return { ...options, rebuild: { ...rebuild, backup: { ...rebuild.backup, connectStopped: true } } }
 }

@@ -1,6 +1,5 @@
 // kdr runs report [run]: drafts a post-incident report from the journal of a recovery, as Markdown, JSON or one HTML
 // file.
-
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
@@ -8,6 +7,7 @@ import { readAdvice } from '../../../engine/old-journals.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
 import { advise, advisesCommand, kdr, type Message, spellCommands } from '../../../model/advice.ts'
+import { formatResumeCommand } from '../../../operations/resume-command.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import {
   chooseRunToReport,
@@ -25,7 +25,6 @@ import type { IncidentReport } from '../../../report/report-data.ts'
 import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
-import { formatResumeCommand } from '../../output/run-messages.ts'
 import { adoptClusterOfRun, openRunHistory } from '../../run/team-history.ts'
 
 export const spec = defineCommand({

@@ -1,6 +1,5 @@
 // kdr runs show [run]: prints the timeline of a run from its journal. With --follow, it keeps printing new events, also
 // those of a colleague's run, whose journal is shared through the backup store.
-
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { compact } from '../../../collections.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
@@ -10,6 +9,8 @@ import { readRunEnd } from '../../../engine/old-journals.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { getGuardName } from '../../../model/guards.ts'
+import { formatResumeCommand } from '../../../operations/resume-command.ts'
+import type { LocalState } from '../../../operations/world.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
@@ -33,14 +34,13 @@ import {
   formatDurationSeconds,
   formatGateSummary,
   formatPagingEvent,
-  formatResumeCommand,
   formatRtoUsage,
   formatRunEnding,
 } from '../../output/run-messages.ts'
 import { joinWithLimit, loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
 import { adoptClusterOfRun, formatOpenRun, type RunHistory, watchRunHistory } from '../../run/team-history.ts'
 import type { Terminal } from '../../terminal.ts'
-import { isProcessRunning, type LocalState, openLocalState } from '../../wiring/world.ts'
+import { isProcessRunning, openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
 
 export const spec = defineCommand({

@@ -1,19 +1,11 @@
 // kdr verify: checks that a cluster works, after a recovery or on any other day. With --watch it repeats.
-//
-// The checks write test records, and kdr records every change in a journal first. So a verification is run by the same
-// engine as a recovery, but it never asks a question.
-
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
-import { join, resolve } from 'node:path'
+import { join } from 'node:path'
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../../../backup/format/json.ts'
-import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
-import { findMemberlessGroups } from '../../../backup/memberless-groups.ts'
+import { pick } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
-import type { EventSink } from '../../../engine/events.ts'
-import type { Approver, RunDeps } from '../../../engine/interaction.ts'
-import { executeRun } from '../../../engine/runner.ts'
 import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { explainUnreachable } from '../../../judgement/diagnosis/unreachable.ts'
 import { computeOverallGrade } from '../../../judgement/findings.ts'
@@ -21,37 +13,27 @@ import { advise, kdr, kdrNext, spellCommands } from '../../../model/advice.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
-import type { Diagnosis, Survey } from '../../../model/survey.ts'
+import { onOpenWorld, type RunSession } from '../../../operations/ports.ts'
+import { NEVER_ASKED_APPROVER, type VerifyRequest, verify } from '../../../operations/verify.ts'
 import type { World } from '../../../operations/world.ts'
-import type { RunLock } from '../../../ports/run-store.ts'
-import type { MetricsReader } from '../../../ports/services.ts'
-import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
-import type { MemberlessGroupFinder } from '../../../scenarios/verify/application.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
-import {
-  DEFAULT_VERIFY_THRESHOLDS,
-  getVerifyStepId,
-  type VerifyOptions,
-  type VerifyPartReport,
-} from '../../../scenarios/verify/report.ts'
-import { buildVerifyRunbook } from '../../../scenarios/verify/runbook.ts'
+import type { VerifyOptions, VerifyPartReport } from '../../../scenarios/verify/report.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
 import { formatInstant, type Millis, parseInstant, seconds } from '../../../units.ts'
 import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { toSafeFileName, writeOutputFile } from '../../output/atomic-file.ts'
 import { writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
-import { type BusyLine, openBusyLine } from '../../output/progress.ts'
+import { openBusyLine } from '../../output/progress.ts'
 import { combineSinks } from '../../output/renderers.ts'
-import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
+import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
-import { STOP_ON_FAILURE } from '../../run/approval.ts'
-import { compareWithStore } from '../../run/evidence.ts'
 import { endIncident } from '../../run/incident.ts'
+import { openOperationPorts } from '../../run/ports.ts'
+import { readSchemasFlag } from '../../run/schemas-file.ts'
 import { openRunHistory } from '../../run/team-history.ts'
-import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
 import { loadCommandConfig } from '../../wiring/cluster-names.ts'
-import { type LocalState, openClusterMetrics, openLocalState, withWorld } from '../../wiring/world.ts'
+import { openClusterMetrics, withWorld } from '../../wiring/world.ts'
 import {
   computeVerificationKey,
   formatVerification,
@@ -188,18 +170,6 @@ const saveBaselineIfHealthy = (
   return `Baseline kept in ${writeVerifyBaseline(env, target, { load, ...merged })}`
 }
 
-/** Checks the file of --schemas, and returns its path and digest. Throws `file-unreadable`, `bad-manifest`. */
-const readSchemasFlag = async (
-  named: string | undefined,
-  { ports: { files } }: World,
-): Promise<VerifyOptions['schemas']> => {
-  if (named === undefined) return null
-  const path = resolve(named)
-  const text = await files.read(path)
-  parseSchemaManifest(text, path)
-  return { path, sha256: await files.digest(text) }
-}
-
 /**
  * Whether to send a test load. It slows other clients, so kdr sends it only if there is a baseline to compare it with,
  * or if the operator asked for it.
@@ -210,123 +180,27 @@ const shouldSendLoad = ({ options }: VerifyInvocation, parts: readonly VerifyPar
   return hasBaseline && options.watch === undefined
 }
 
-const buildVerifyOptions = async (
-  invocation: VerifyInvocation,
-  world: World,
-  parts: readonly VerifyPart[],
-  target: TargetIdentity,
-): Promise<VerifyOptions> => {
-  const { settings } = world
-  const { applications = [], event = null } = settings.rebuild ?? {}
-  const baseline = readVerifyBaseline(invocation.env, target)
-  const configured = Object.entries(settings.thresholds).filter(([, value]) => value !== undefined)
-
-  return {
-    parts,
-    thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, ...Object.fromEntries(configured) },
-    platform: settings.platform.kind !== 'none',
-    schemas: await readSchemasFlag(invocation.options.schemas, world),
-    applications,
-    event,
-    baseline,
-    load: shouldSendLoad(invocation, parts, baseline !== null) ? DEFAULT_LOAD_TEST_LIMITS : null,
-  }
-}
-
-/** The engine requires an approver, but no step of a verification asks for approval. */
-const NEVER_ASKED_APPROVER: Approver = { ask: () => Promise.reject(new Error('a verification asks nothing')) }
-
-/**
- * Returns a stand-in for the cluster's lock. It fails if a recovery is running, but takes no lock itself, so that a
- * verification never blocks a recovery. This is safe, because a verification writes only to test topics of its own.
- */
-const createReadOnlyLock = (lock: RunLock, invocation: Invocation, actor: LocalState['actor']): RunLock => ({
-  covers: lock.covers,
-  inspect: (target) => lock.inspect(target),
-  acquire: async (target, run) => {
-    // If the lock cannot be read, verify anyway, because a verification cannot harm a recovery.
-    const history = await openRunHistory(invocation, { quick: true })
-    const lockState = await history.inspectLock(lock, target).catch(() => null)
-    if (lockState?.alive === true)
-      throw new KdrError(`run ${lockState.holder.run} works on ${target.cluster}`, {
-        code: 'locked',
-        exit: 'locked',
-        hint: advise`wait for it: ${kdr('runs', 'show', lockState.holder.run, '--follow')}`,
-      })
-    return { holder: { ...actor, run, processStart: '', since: 0, fence: 0 }, check: () => {}, release: async () => {} }
-  },
-})
-
-const createMemberlessFinder =
-  (invocation: Invocation, { name }: World): MemberlessGroupFinder =>
-  async (groups, signal) => {
-    const chosen = findBackupStore(invocation)
-    if (chosen === null) return []
-    return withStore(withoutOutageWait(chosen), (store) => findMemberlessGroups(store, name, groups, signal))
-  }
-
-interface VerifyRunDeps {
-  readonly world: World
-  readonly localState: LocalState
-  readonly metrics: MetricsReader | null
-  readonly options: VerifyOptions
-  readonly busy: BusyLine
-  /** Stops the verification, though never in the middle of a change. */
-  readonly signal: AbortSignal
-}
-
-/** Runs one verification with the engine. The returned `parts` are empty if it ended before the first result. */
-const runVerification = async (
-  invocation: Invocation,
-  { world, localState, metrics, options, busy, signal }: VerifyRunDeps,
-) => {
+/** Returns a session that shows only a line of progress, which it removes at the end. */
+const openVerifySession = (invocation: Invocation, world: World, style: TextStyle): RunSession => {
   const { terminal, interruption } = invocation
-  if (world.write === null) throw new Error('a verification needs a world with a write half')
-  const parts: VerifyPartReport[] = []
-  const ids = options.parts.map(getVerifyStepId)
+  const busy = openBusyLine(terminal, style)
   let title = ''
-
-  const follow: EventSink = (event) => {
-    if (event.type === 'step.started') title = event.title
-    if (event.type === 'step.started') busy.update(title)
-    // Show detailed progress only at a terminal, because a log would get a line for every update.
-    else if (event.type === 'step.progress' && terminal.live) busy.update(`${title}: ${event.detail}`)
-    else if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
+  return {
+    events: combineSinks(interruption.watch, (event) => {
+      if (event.type === 'step.started') title = event.title
+      if (event.type === 'step.started') busy.update(title)
+      // Show detailed progress only at a terminal, because a log would get a line for every update.
+      else if (event.type === 'step.progress' && terminal.live) busy.update(`${title}: ${event.detail}`)
+    }),
+    connect: () => pick(terminal, ['redact', 'selection']),
+    openOperator: async () => ({
+      approver: NEVER_ASKED_APPROVER,
+      mode: 'scripted',
+      config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
+      clusterFlags: world.flags,
+    }),
+    close: () => busy.close(),
   }
-
-  let diagnosed = null as { readonly survey: Survey; readonly diagnosis: Diagnosis } | null
-  const compare = async (survey: Survey) => {
-    const store = await compareWithStore(invocation, world, survey, signal)
-    diagnosed = { survey, diagnosis: diagnoseCluster(survey, { store }) }
-    return store
-  }
-
-  const deps: RunDeps<VerifyOptions> = {
-    scenario: buildVerifyRunbook(metrics, world.ports.kafka, compare, createMemberlessFinder(invocation, world)),
-    options,
-    ports: world.ports,
-    observe: world.observe,
-    diagnose: diagnoseCluster,
-    events: combineSinks(interruption.watch, follow),
-    interrupt: { signal, cause: () => interruption.cause() },
-    redact: terminal.redact,
-    selection: terminal.selection,
-    actor: localState.actor,
-    force: [],
-    write: world.write,
-    store: localState.store,
-    lock: createReadOnlyLock(world.lock, invocation, localState.actor),
-    approver: NEVER_ASKED_APPROVER,
-    failureHandler: STOP_ON_FAILURE,
-    mode: 'scripted',
-    takeOver: null,
-    config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
-    clusterFlags: world.flags,
-    pastRunsSeconds: [],
-    pace: { poll: seconds(0.5), heartbeat: seconds(15) },
-    timeout: world.timeout,
-  }
-  return { result: await executeRun(deps), parts, diagnosed }
 }
 
 const WATCH_INTERVAL_MS: Millis = seconds(60)
@@ -346,32 +220,37 @@ const createVerifier = async (
   parts: readonly VerifyPart[],
 ): Promise<ClusterVerifier> => {
   const { terminal, env, interruption } = invocation
-  const [localState, metrics, target] = await Promise.all([
-    openLocalState(env),
+  const [ports, metrics, target] = await Promise.all([
+    openOperationPorts(invocation),
     openClusterMetrics(world),
     world.ports.platform.identity(interruption.signal),
   ])
 
-  const options = await buildVerifyOptions(invocation, world, parts, target)
+  const baseline = readVerifyBaseline(env, target)
+  const request: VerifyRequest = {
+    parts,
+    schemas: await readSchemasFlag(invocation.options.schemas),
+    baseline,
+    load: shouldSendLoad(invocation, parts, baseline !== null) ? DEFAULT_LOAD_TEST_LIMITS : null,
+    metrics,
+    readRuns: () => openRunHistory(invocation, { quick: true }),
+  }
   const { saveBaseline, junit: junitFile } = invocation.options
   // Write the JUnit file now, so that a wrong path is reported before the verification begins.
   if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
 
   const style = await loadTextStyle(terminal)
   return async (signal) => {
-    const busy = openBusyLine(terminal, style)
     const {
       result,
       parts: reports,
       diagnosed,
-    } = await runVerification(invocation, {
-      world,
-      localState,
-      metrics,
-      options,
-      busy,
-      signal,
-    }).finally(() => busy.close())
+    } = await verify(request, {
+      ...onOpenWorld(ports, world),
+      // The signal stops the verification, though never in the middle of a change.
+      interrupt: { signal, cause: () => interruption.cause() },
+      openSession: async () => openVerifySession(invocation, world, style),
+    })
     // A part without a report means that the run has ended early.
     if (reports.length < parts.length) {
       signal.throwIfAborted()
@@ -388,8 +267,8 @@ const createVerifier = async (
       writeJunit(junitFile, terminal.redact(toVerificationJunit(spellCommands(reports, terminal.selection))))
     // A cluster that has passed may end the incident which earlier recoveries have left open.
     if (exit === 'ok' && diagnosed !== null)
-      await endIncident(invocation, localState.store, diagnosed.survey, diagnosed.diagnosis)
-    if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, reports))
+      await endIncident(invocation, ports.localState.store, diagnosed.survey, diagnosed.diagnosis)
+    if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, baseline, reports))
 
     const next = (result.survey && explainUnreachable(result.survey))?.advice ?? kdr('diagnose')
     return {
@@ -405,9 +284,9 @@ const createVerifier = async (
 }
 
 /** Runs one verification. Returns null while a recovery is running, because there is nothing to verify yet. */
-const verifyUnlessLocked = async (verify: ClusterVerifier, signal: AbortSignal, { terminal }: Invocation) => {
+const verifyUnlessLocked = async (verifyOnce: ClusterVerifier, signal: AbortSignal, { terminal }: Invocation) => {
   try {
-    return await verify(signal)
+    return await verifyOnce(signal)
   } catch (error) {
     if (!(error instanceof KdrError && error.exit === 'locked')) throw error
     printWrapped(terminal, `${error.message}; kdr checks again later`)
@@ -427,10 +306,10 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
     throw usageError('--schemas needs the system part', kdr('verify', 'system', '--schemas', 'FILE'))
 
   return withWorld(invocation, 'write', async (world) => {
-    const verify = await createVerifier(invocation, world, parts)
+    const verifyOnce = await createVerifier(invocation, world, parts)
     if (interval !== null)
       return watchUntilQuit(invocation, world.ports.clock, interval, {
-        poll: (signal) => verifyUnlessLocked(verify, signal, invocation),
+        poll: (signal) => verifyUnlessLocked(verifyOnce, signal, invocation),
         at: ({ at }) => at,
         screen: (view, style) => formatVerificationScreen(view, style, terminal.columns),
         line: formatVerificationLogLine,
@@ -439,7 +318,7 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
         exit: ({ exit }) => exit,
       })
 
-    const view = await verify(invocation.interruption.signal)
+    const view = await verifyOnce(invocation.interruption.signal)
     if (terminal.format === 'text')
       printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
     else terminal.json(toVerificationJson(view))

@@ -1,12 +1,6 @@
 // A resumed run has the options that it began with, although its journal has no secrets.
 import { expect, it } from 'vitest'
-import {
-  buildResumedOptions,
-  buildScenarioOptions,
-  pickStartFlags,
-  resolveScenario,
-  validateScenarioFlags,
-} from '../../../../src/cli/run/scenario.ts'
+import { pickStartFlags, validateScenarioFlags } from '../../../../src/cli/run/scenario.ts'
 import {
   type ClusterSettings,
   DEFAULT_REGISTRY_SETTINGS,
@@ -16,6 +10,11 @@ import { Journal } from '../../../../src/engine/journal.ts'
 import { encodeJournalValue } from '../../../../src/engine/journal-values.ts'
 import { createRedactor } from '../../../../src/engine/redact.ts'
 import { loadRunState } from '../../../../src/engine/runner.ts'
+import {
+  buildResumedOptions,
+  buildScenarioOptions,
+  resolveScenario,
+} from '../../../../src/operations/recover/options.ts'
 import type { RebuildOptions } from '../../../../src/scenarios/scenario.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../../simulated/restore-setup.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'

@@ -1,12 +1,12 @@
 // kdr backup create --in-cluster: starts a Kubernetes Job whose pods (the workers) read the records and store them.
 // This machine only follows their logs, and shows their combined progress.
-
 import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
 import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
 import { compact, sumBy } from '../../../../collections.ts'
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
 import { advise, kdr, type Message, spellCommands } from '../../../../model/advice.ts'
+import { formatStoreLockHolder } from '../../../../operations/world.ts'
 import { minutes, plural, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { WorkerMessage } from '../../../jobs/follow-job.ts'
@@ -20,7 +20,7 @@ import {
 import { loadTextStyle, printLines } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { abortAfter } from '../../../wiring/timeouts.ts'
-import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
+import { openLocalState } from '../../../wiring/world.ts'
 import {
   computeBackupShare,
   createBackupEventPrinter,

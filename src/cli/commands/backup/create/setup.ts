@@ -1,7 +1,6 @@
 // The setup that all ways of making a backup share: one process, several machines with --shard, or pods with
 // --in-cluster. It opens the cluster (`World`) and the backup store, builds the options of the backup, and prints its
 // progress and result.
-
 import { existsSync } from 'node:fs'
 import type {
   BackupEvent,
@@ -16,7 +15,7 @@ import { compact, joinTruncated, omitUndefined, pick } from '../../../../collect
 import { isBucketLocation } from '../../../../config/backup.ts'
 import { type ExitName, errorMessage, KdrError, unlessAborted } from '../../../../errors.ts'
 import type { SavedDeployment } from '../../../../model/rebuild.ts'
-import type { World } from '../../../../operations/world.ts'
+import { formatStoreLockHolder, type World } from '../../../../operations/world.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, minutes, plural } from '../../../../units.ts'
 import { VERSION } from '../../../../version.ts'
 import type { CommonOptions } from '../../../flags.ts'
@@ -33,7 +32,7 @@ import {
 } from '../../../wiring/backup-store.ts'
 import { saveNodes } from '../../../wiring/saved-nodes.ts'
 import { saveLocation } from '../../../wiring/sightings.ts'
-import { formatStoreLockHolder, openLocalState, openWorld } from '../../../wiring/world.ts'
+import { openLocalState, openWorld } from '../../../wiring/world.ts'
 import type { ShardFlag } from '../flags.ts'
 import {
   formatBackupStatus,

@@ -2,11 +2,11 @@
 // colleague may have resumed and finished that restore on another machine. Only the copy of its journal in the backup
 // store shows that, so this file checks that copy too.
 import type { BackupInUse } from '../../../../backup/prune/retention-rules.ts'
+import type { LocalState } from '../../../../operations/world.ts'
 import { isResumable, readRunSummary } from '../../../../report/history.ts'
 import type { Instant } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { isContinuedElsewhere, openRunHistory, type RunHistory } from '../../../run/team-history.ts'
-import type { LocalState } from '../../../wiring/world.ts'
 import { listBackupsInUse } from './journal.ts'
 
 /** Returns whether another machine has finished this run. Returns false if kdr cannot read the shared journal. */

@@ -14,6 +14,8 @@ import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journ
 import { type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
 import { advise, joinAdvice, kdrNext } from '../../../../model/advice.ts'
 import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
+import { formatPruneAgainHint } from '../../../../operations/resume-command.ts'
+import type { LocalState } from '../../../../operations/world.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { isResumable, listRunsOf, type RunSummary } from '../../../../report/history.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
@@ -21,7 +23,6 @@ import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../../scenarios/scenario.ts'
 import type { CombinedRecords, TopicIncident } from '../../../../steps/data/find-topic.ts'
 import { days, type Instant, plural } from '../../../../units.ts'
-import { formatPruneAgainHint } from '../../../output/run-messages.ts'
 import { type ApprovalInvocation, canAskOperator } from '../../../run/approval.ts'
 import {
   createCommandRunId,
@@ -29,7 +30,6 @@ import {
   type JournalledDeletion,
   openCommandJournal,
 } from '../../../run/command-journal.ts'
-import type { LocalState } from '../../../wiring/world.ts'
 
 const PRUNE_GATE_REF = { step: 'prune', key: 'prune' } as const
 

@@ -1,14 +1,12 @@
 // The flags that kdr backup restore and kdr recover complete-loss share, and their conversion to restore options.
-import { existsSync } from 'node:fs'
-import { DEFAULT_RESTORE_OPTIONS, type RestorePodOptions } from '../../../../backup/restore/options.ts'
+import { DEFAULT_RESTORE_OPTIONS } from '../../../../backup/restore/options.ts'
 import { omitUndefined } from '../../../../collections.ts'
-import { isBucketLocation } from '../../../../config/backup.ts'
-import { type KdrError, usageError } from '../../../../errors.ts'
+import type { RestoreChoices } from '../../../../operations/requests.ts'
 import type { Instant } from '../../../../units.ts'
 import { type CommonOptions, collectRepeated, createIntegerParser, type OptionsOf } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
-import { IN_CLUSTER_FLAGS, type PodInvocation, parseWorkersFlag } from '../../../jobs/job-spec.ts'
-import { type ChosenStore, readRestoreSettings } from '../../../wiring/backup-store.ts'
+import { IN_CLUSTER_FLAGS, parseWorkersFlag } from '../../../jobs/job-spec.ts'
+import { readRestoreSettings } from '../../../wiring/backup-store.ts'
 import { parseRateFlag } from '../flags.ts'
 
 /** The shared flags. None has a `default`, because kdr recover must see which of them the operator has given. */
@@ -43,38 +41,21 @@ export const RESTORE_FLAGS = {
 export const RESTORE_FLAG_NAMES = Object.keys(RESTORE_FLAGS).map((syntax) => syntax.replace(/ .*/, ''))
 
 /** The parsed flags. Each command declares --to-time and --retained-only itself, with its own help text. */
-export type RestoreFlagValues = CommonOptions &
+type RestoreFlagValues = CommonOptions &
   OptionsOf<typeof RESTORE_FLAGS> & { readonly toTime?: Instant; readonly retainedOnly?: boolean }
 
-const unmountedStoreError = (where: string, claim: string | null): KdrError => {
-  const volume = claim === null ? 'with the backups' : `of claim ${claim}`
-  return usageError(
-    `this machine has no folder ${where}, and kdr leads the restore from here`,
-    `use a bucket (--store s3://bucket/prefix), or mount the volume ${volume} at ${where} here, too`,
-  )
-}
-
-const readPodFlags = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
-  const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = options
-  if (!isBucketLocation(where) && !existsSync(where)) throw unmountedStoreError(where, claim)
-  return { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) }
-}
-
-/**
- * Turns the flags into the options of a restore, without the backup's name. With --in-cluster, it throws a usage error
- * if the backup store is a folder that this machine does not have.
- */
-export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>, chosen: ChosenStore) => {
+/** Turns the flags into the options of a restore, without its store and its backup. */
+export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>): RestoreChoices => {
+  const { workers = 1, image = null, secret = null, claim = null, runAs, cpuLimit, mesh } = invocation.options
   const { toTime, offsets, replicationFactor, rate, excludeTopic, retainedOnly, inCluster } = invocation.options
   const first = invocation.options.first ?? readRestoreSettings(invocation).first
   return {
-    store: chosen.where,
     topics: [],
     ...DEFAULT_RESTORE_OPTIONS,
     ...omitUndefined({ toTime, offsets, replicationFactor, bytesPerSecond: rate, excludeTopics: excludeTopic }),
     ...(first.length > 0 && { first }),
     ...(retainedOnly && { retainedOnly }),
     ...(invocation.options.verifyFirst && { verifyFirst: true as const }),
-    ...(inCluster && { pods: readPodFlags(invocation, chosen) }),
+    ...(inCluster && { pods: { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) } }),
   }
 }

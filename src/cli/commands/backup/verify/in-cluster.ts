@@ -2,12 +2,13 @@
 // logs, and prints the result.
 import { compact, sumBy } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
+import { toBackupName } from '../../../../operations/backup-names.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
 import { formatWorkerShares, openTransferLine, type TransferProgress } from '../../../output/progress.ts'
 import { loadTextStyle } from '../../../output/text.ts'
-import { chooseBackupStore, toBackupName } from '../../../wiring/backup-store.ts'
+import { chooseBackupStore } from '../../../wiring/backup-store.ts'
 import { type BackupVerificationJson, printBackupVerification } from './output.ts'
 
 type VerifyJobInvocation = Invocation<

@@ -15,9 +15,9 @@ import { formatDidYouMean } from '../../../../config/suggest.ts'
 import type { BackupDrillProblem } from '../../../../drill/backup/report.ts'
 import { KdrError, usageError } from '../../../../errors.ts'
 import { advise, kdr } from '../../../../model/advice.ts'
+import { resolveBackupName } from '../../../../operations/backup-names.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { Invocation } from '../../../invocation.ts'
-import { resolveBackupName } from '../../../wiring/backup-store.ts'
 import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
 
 export interface ConfiguredClusters {

@@ -21,13 +21,13 @@ import {
   buildBackupDrillReport,
   chooseBackupDrillExit,
 } from '../../../../drill/backup/report.ts'
-import { compareLab, type DrilledBackup, type LabRunDeps, restoreIntoLab } from '../../../../drill/backup/restore.ts'
+import { compareLab, type DrilledBackup, restoreIntoLab } from '../../../../drill/backup/restore.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { kdr } from '../../../../model/advice.ts'
 import { formatBytes, plural, seconds } from '../../../../units.ts'
 import { openTransferLine } from '../../../output/progress.ts'
 import { loadTextStyle, printLines, printWrapped } from '../../../output/text.ts'
-import { RUN_PACE } from '../../../run/session.ts'
+import { openOperationPorts } from '../../../run/ports.ts'
 import { refineSelection } from '../../../terminal.ts'
 import { chooseBackupStore, createArchiveSource, withStore } from '../../../wiring/backup-store.ts'
 import { withClusterName } from '../../../wiring/cluster-names.ts'
@@ -98,28 +98,17 @@ const openDrillBackup = async (
 /** Restores the backup into the lab and compares the two. `endPhase` records the time of a phase that has ended. */
 const restoreAndCompare = async (
   invocation: BackupDrillInvocation,
-  { world, write, state }: TemporaryWorld,
+  { world, state }: TemporaryWorld,
   backup: OpenedDrillBackup,
   endPhase: (name: string) => void,
 ): Promise<Pick<BackupDrillFindings, 'comparison' | 'problems'>> => {
-  const { terminal, interruption } = invocation
+  const { terminal } = invocation
   const style = await loadTextStyle(terminal)
 
   printProgress(invocation, `restoring ${plural(backup.topics.length, 'topic')}, ${formatBytes(backup.bytes)}`)
   const progress = openRestoreProgress(terminal, style)
-  const deps: LabRunDeps = {
-    ports: world.ports,
-    observe: world.observe,
-    write,
-    lock: world.lock,
-    timeout: world.timeout,
-    store: state.store,
-    actor: state.actor,
-    events: progress.sink,
-    interrupt: interruption,
-    redact: terminal.redact,
-    pace: RUN_PACE,
-  }
+  const ports = { ...(await openOperationPorts(invocation, { flags: {} })), localState: state }
+  const deps = { world, ports, events: progress.sink, redact: terminal.redact }
   const restored = await restoreIntoLab(deps, backup).finally(progress.close)
   endPhase('restore')
   if (!restored.isLoaded) return { comparison: null, problems: restored.problems }

@@ -10,9 +10,10 @@ import {
   buildBackupDrillReport,
 } from '../../../../drill/backup/report.ts'
 import { EXIT_CODES, hasCode, KdrError, onKdrError } from '../../../../errors.ts'
+import { toBackupName } from '../../../../operations/backup-names.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { printWrapped } from '../../../output/text.ts'
-import { type ChosenStore, toBackupName } from '../../../wiring/backup-store.ts'
+import type { ChosenStore } from '../../../wiring/backup-store.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { DEFAULT_DRILL_KAFKA_VERSION } from '../cluster.ts'
 import type { ConfiguredClusters } from './choose.ts'

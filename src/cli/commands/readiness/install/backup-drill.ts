@@ -3,10 +3,10 @@
 // memory. kdr refuses to print the job if it could not run.
 import { usageError } from '../../../../errors.ts'
 import { advise, kdr } from '../../../../model/advice.ts'
+import type { ChosenCluster } from '../../../../operations/world.ts'
 import { type CommonOptions, collectRepeated, type OptionsOf } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { readClusterSections } from '../../../jobs/pod-config.ts'
-import type { ChosenCluster } from '../../../wiring/cluster-names.ts'
 import { readLabEnvironment } from '../../../wiring/labs.ts'
 import { DEFAULT_DRILL_KAFKA_VERSION } from '../../drill/cluster.ts'
 import { type ScheduledJob, scheduleJob } from './schedule.ts'

@@ -9,6 +9,7 @@ import { DEFAULT_PROTECT_ADDRESS } from '../../../../config/backup.ts'
 import type { ClusterSettings } from '../../../../config/load.ts'
 import { errorMessage, KdrError, usageError } from '../../../../errors.ts'
 import { advise, kdrNext } from '../../../../model/advice.ts'
+import type { ChosenCluster } from '../../../../operations/world.ts'
 import type { NamespacePolicy } from '../../../../ports/workers.ts'
 import { type Millis, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
@@ -27,12 +28,7 @@ import {
 import { buildJobPodMetadata } from '../../../jobs/pod-policy.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { chooseBackupStore } from '../../../wiring/backup-store.ts'
-import {
-  type ChosenCluster,
-  chooseNamedCluster,
-  loadCommandConfig,
-  withClusterName,
-} from '../../../wiring/cluster-names.ts'
+import { chooseNamedCluster, loadCommandConfig, withClusterName } from '../../../wiring/cluster-names.ts'
 import { openDisposableFaults } from '../../../wiring/labs.ts'
 import { locatePlatform } from '../../../wiring/location.ts'
 import { abortAfter } from '../../../wiring/timeouts.ts'

@@ -2,11 +2,11 @@
 // drills.
 import { unlessAborted } from '../../../../errors.ts'
 import { buildRoleRules } from '../../../../judgement/kubernetes.ts'
+import type { ChosenCluster } from '../../../../operations/world.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KubernetesManifest } from '../../../jobs/job-spec.ts'
 import { printWrapped } from '../../../output/text.ts'
 import { findBackupStore } from '../../../wiring/backup-store.ts'
-import type { ChosenCluster } from '../../../wiring/cluster-names.ts'
 import { withWorld } from '../../../wiring/world.ts'
 
 export const INSTALL_LABELS = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr-readiness' }

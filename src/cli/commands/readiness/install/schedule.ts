@@ -1,18 +1,18 @@
 // Defines the jobs that `kdr readiness install` schedules, such as backups and drills. They are the same for
 // Kubernetes, systemd and cron. Also prints them as lines of a crontab, or as a script that writes systemd timers. Cron
 // and systemd start a job with none of the operator's environment variables, so kdr lists those that the jobs need.
-
 import { compact, unique } from '../../../../collections.ts'
 import { parseBucketLocation } from '../../../../config/backup.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { omitFlags } from '../../../../model/kdr-command.ts'
+import type { ChosenCluster } from '../../../../operations/world.ts'
 import { ALL_SCENARIOS } from '../../../../scenarios/index.ts'
 import { type Millis, minutes } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
-import { type ChosenCluster, loadCommandConfig } from '../../../wiring/cluster-names.ts'
+import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
 
 export interface ScheduledJob extends KdrPodCommand {
   /** A name such as `backup` or `drill-single-broker`. */

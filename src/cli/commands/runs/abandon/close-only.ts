@@ -8,14 +8,22 @@ import { type ExitName, KdrError } from '../../../../errors.ts'
 import { joinTruncatedNames } from '../../../../judgement/findings.ts'
 import { advise, kdr } from '../../../../model/advice.ts'
 import { ABANDON_RUNBOOK_ID } from '../../../../model/run-id.ts'
-import type { AbandonInvocation } from '../../../../operations/abandon/prepare.ts'
+import { findRunToAbandon } from '../../../../operations/abandon/abandon.ts'
+import type { OperationPorts } from '../../../../operations/ports.ts'
+import type { LocalState } from '../../../../operations/world.ts'
 import type { RunSummary } from '../../../../report/history.ts'
 import { isLineType } from '../../../../report/journal-summary.ts'
-import { type AbandonedRun, CLOSE_RUN_ID } from '../../../../steps/abandon/close-run.ts'
+import { CLOSE_RUN_ID } from '../../../../steps/abandon/close-run.ts'
+import type { ApprovalOptions } from '../../../flags.ts'
+import type { Invocation } from '../../../invocation.ts'
 import { loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, parseGrants } from '../../../run/approval.ts'
 import { createCommandRunId, openCommandJournal } from '../../../run/command-journal.ts'
-import { isProcessRunning, type LocalState, openLocalState } from '../../../wiring/world.ts'
+import { isProcessRunning } from '../../../wiring/world.ts'
+
+type AbandonInvocation = Invocation<
+  ApprovalOptions & { readonly dryRun?: boolean; readonly producersStopped?: boolean }
+>
 
 /** `closing` is the run to close. Taking it over also covers the earlier attempts to abandon it. */
 const requireStopped = async (
@@ -53,20 +61,21 @@ const askApproval = async (invocation: AbandonInvocation, gate: AskedGate, clust
   throw new KdrError('the run stays open: nothing has changed', { code: 'declined', exit: 'declined' })
 }
 
-/** `runs` are the run to close, and then the earlier attempts to abandon it. */
-export const closeWithoutCluster = async (
-  invocation: AbandonInvocation,
-  runs: readonly RunSummary[],
-  readAgain: () => Promise<readonly RunSummary[]>,
-  { id, changes }: AbandonedRun,
-  options: AbandonOptions,
-): Promise<ExitName> => {
-  const { terminal } = invocation
-  const { dryRun = false, reason, takeOver } = invocation.options
-  const local = await openLocalState(invocation.env)
-  for (const each of runs) await requireStopped(each, local, id, takeOver)
+export const closeWithoutCluster = async (invocation: AbandonInvocation, ports: OperationPorts): Promise<ExitName> => {
+  const { terminal, args } = invocation
+  const { dryRun = false, producersStopped = false, reason, takeOver } = invocation.options
+  const local = ports.localState
+  const findStoppedRun = async (named: string | undefined) => {
+    const found = await findRunToAbandon(ports, named)
+    for (const each of [found.past, ...found.attempts.map(({ summary }) => summary)])
+      await requireStopped(each, local, found.past.run, takeOver)
+    return found
+  }
+  const { past, earlierRuns, abandoned } = await findStoppedRun(args[0])
+  const { id, changes } = abandoned
+  const options: AbandonOptions = { run: id, earlierRuns, topics: null, producersStopped }
 
-  const cluster = runs[0]?.started?.cluster ?? ''
+  const cluster = past.started?.cluster ?? ''
   const left = changes.flatMap(({ kind, items }) =>
     items.length === 0
       ? []
@@ -81,7 +90,7 @@ export const closeWithoutCluster = async (
   if (!dryRun) {
     const answer = await askApproval(invocation, gate, cluster)
     // Someone may have resumed the run during the question.
-    for (const each of await readAgain()) await requireStopped(each, local, id, takeOver)
+    await findStoppedRun(id)
     const mode = canAskOperator(invocation) ? 'interactive' : 'scripted'
     const start = { run, scenario: ABANDON_RUNBOOK_ID, title: 'Abandon a run', cluster, options, mode } as const
     const journal = openCommandJournal(local, terminal, () => {}, { ...start, actor: local.actor })

@@ -6,9 +6,9 @@ import {
   formatBackupList,
   formatRestoreReport,
 } from '../../../../../src/cli/commands/backup/output.ts'
-import { createRestoreReporter } from '../../../../../src/cli/commands/backup/restore/restore.ts'
 import { formatTransferProgress } from '../../../../../src/cli/output/progress.ts'
 import { measureColumns } from '../../../../../src/cli/output/text.ts'
+import { createRestoreReporter } from '../../../../../src/cli/run/restore-report.ts'
 import { claimGoodNews } from '../../../../../src/model/evidence.ts'
 import { SAMPLE_EVIDENCE } from '../../../../helpers/grades.ts'
 

@@ -9,7 +9,7 @@ import {
 } from '../../../../../src/backup/choose/rebuild.ts'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../src/backup/format/encryption.ts'
 import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
-import { formatCandidateTable } from '../../../../../src/operations/recover/rebuild-options.ts'
+import { formatCandidateTable } from '../../../../../src/cli/output/candidates.ts'
 import { hours, minutes } from '../../../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'

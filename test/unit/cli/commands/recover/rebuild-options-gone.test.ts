@@ -1,12 +1,10 @@
 // kdr accepts every word that it prints after --gone, and one word for each node is enough.
-
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, expect, it } from 'vitest'
 import { openProcess } from '../../../../../src/adapters/process/open-process.ts'
 import { readProcessState } from '../../../../../src/adapters/process/state-file.ts'
 import { systemClock } from '../../../../../src/adapters/system/clock.ts'
-import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { buildCommandTree } from '../../../../../src/cli/tree.ts'
 import { classifyCompleteLoss } from '../../../../../src/judgement/loss/complete-loss.ts'
 import { isCommandPart, listTextParts, type Message } from '../../../../../src/model/advice.ts'
@@ -43,9 +41,9 @@ const listAdvisedWords = (advice: Message | null): readonly string[] => {
 }
 
 const judged = async (platform: ReturnType<typeof openProcess>, words: readonly string[]) => {
-  const options = words.length === 0 ? {} : { gone: await typed(words.join(',')) }
+  const gone = words.length === 0 ? [] : ((await typed(words.join(','))) as (number | string)[])
   const world = { ports: { platform, clock: systemClock } } as unknown as World
-  const given = await expandGoneFlag({ options, interruption: { signal: NO_ABORT } } as unknown as Invocation, world)
+  const given = await expandGoneFlag(world, gone, NO_ABORT)
   const volumes = asKnown((await platform.rebuild?.unusedVolumes(NO_ABORT)) ?? [])
   const lost = {
     ...makeHealthySurvey('kraft'),

@@ -7,13 +7,19 @@ import { beforeEach, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
 import type { ArchiveManifest } from '../../../../../src/backup/format/manifest.ts'
 import { checkRebuildInputs } from '../../../../../src/cli/commands/doctor/backups.ts'
-import type { RecoverInvocation } from '../../../../../src/cli/commands/recover/recover.ts'
-import { createLazyArchiveSource } from '../../../../../src/cli/wiring/backup-store.ts'
+import { readRecoveryChoices } from '../../../../../src/cli/commands/recover/run-scenario.ts'
+import type { spec } from '../../../../../src/cli/commands/recover/spec.ts'
+import type { InvocationOf } from '../../../../../src/cli/invocation.ts'
+import { openOperationPorts } from '../../../../../src/cli/run/ports.ts'
 import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
 import { kdr } from '../../../../../src/model/advice.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
+import { openArchives } from '../../../../../src/operations/backups.ts'
 import { withNextBestBackupHint } from '../../../../../src/operations/recover/choose-backup.ts'
 import { buildRebuildOptions } from '../../../../../src/operations/recover/rebuild-options.ts'
+import { withRunScope } from '../../../../../src/operations/run.ts'
+import type { World } from '../../../../../src/operations/world.ts'
+import { completeLossScenario } from '../../../../../src/scenarios/complete-loss/index.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 import { createTestFolder } from '../../../../helpers/temp-folder.ts'
@@ -37,6 +43,15 @@ beforeEach(async () => {
   ] as const)
     await writeSampleArchive({ store, name, date, chain: { id: name, sequence: 0, parent: null }, change })
 })
+
+type RecoverInvocation = InvocationOf<typeof spec>
+
+const buildFromFlags = async (invocation: RecoverInvocation, world: World) =>
+  buildRebuildOptions(
+    await openOperationPorts(invocation),
+    world,
+    readRecoveryChoices(invocation, completeLossScenario),
+  )
 
 const invoked = (options: RecoverInvocation['options']): RecoverInvocation => {
   const terminal = {
@@ -80,7 +95,7 @@ it('a complete-loss recovery resolves the backup "latest" to the newest backup, 
     deployment: [join(folder, 'kafka.yaml')],
     toTime: Date.parse('2026-01-15T00:30:00Z'),
   }
-  expect(await buildRebuildOptions(invoked(options), await lostWorld())).toMatchObject({
+  expect(await buildFromFlags(invoked(options), await lostWorld())).toMatchObject({
     backup: { store: folder, name: NEWER, what: 'all', toTime: options.toTime, existing: 'refuse', acceptLossy: false },
     deployment: options.deployment,
     applications: [],
@@ -101,13 +116,13 @@ it.each([
     writeFileSync(join(folder, 'kdr.yaml'), yaml || 'restore: { first: [orders] }')
     const invocation = invoked({ backup: join(folder, 'latest'), ...flags })
     const globals = { ...invocation.globals, config: join(folder, 'kdr.yaml') }
-    const { backup } = await buildRebuildOptions({ ...invocation, globals }, await lostWorld())
+    const { backup } = await buildFromFlags({ ...invocation, globals }, await lostWorld())
     expect({ fence: backup?.fence, connectStopped: backup?.connectStopped }).toEqual(expected)
   },
 )
 
 it('a complete-loss recovery selects no backup if no backup store is given', async () => {
-  expect(await buildRebuildOptions(invoked({}), await lostWorld())).toMatchObject({ backup: null, deployment: [] })
+  expect(await buildFromFlags(invoked({}), await lostWorld())).toMatchObject({ backup: null, deployment: [] })
 })
 
 it('kdr doctor fails its backup check if the newest backup is too old, is damaged, or has another cluster id', async () => {
@@ -139,7 +154,7 @@ it('kdr doctor fails its backup check if the newest backup is too old, is damage
 
 it('a complete-loss recovery rejects a --deployment file that does not exist', async () => {
   await expect(
-    buildRebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld()),
+    buildFromFlags(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld()),
   ).rejects.toMatchObject({
     code: 'no-deployment',
     exit: 'usage',
@@ -148,7 +163,7 @@ it('a complete-loss recovery rejects a --deployment file that does not exist', a
 
 it('a complete-loss recovery prints the command for the next best backup if the newest archive is truncated', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  const error = await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch(
+  const error = await buildFromFlags(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch(
     (error: unknown) => error,
   )
   expect(error).toMatchObject({
@@ -161,23 +176,24 @@ it('a complete-loss recovery prints the command for the next best backup if the 
 it('a complete-loss recovery continues without a backup if the backup is unusable but the cluster may still have its data', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
   const { world } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })
-  expect((await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
+  expect((await buildFromFlags(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
   expect(said).toEqual([
     expect.stringMatching(new RegExp(`^note: kdr chose no backup: the newest backup, ${NEWER}, is not good`)),
   ])
-  expect((await buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), world)).backup).toBeNull()
+  expect((await buildFromFlags(invoked({ backup: join(folder, 'gone', 'latest') }), world)).backup).toBeNull()
   await expect(
-    buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld()),
+    buildFromFlags(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld()),
   ).rejects.toMatchObject({ exit: 'noSuchStore' })
 })
 
 it('a complete-loss recovery suggests the next best backup if the chosen backup turns out to be damaged while it is read', async () => {
   const world = await lostWorld()
   const invocation = invoked({ backup: join(folder, 'latest') })
-  const { backup } = await buildRebuildOptions(invocation, world)
+  const { backup } = await buildFromFlags(invocation, world)
   if (backup === null) throw new Error('none was chosen')
-  const archives = createLazyArchiveSource(invocation, backup.store)
-  const source = withNextBestBackupHint(archives, invocation, world, backup)
+  const ports = await openOperationPorts(invocation)
+  const archives = await withRunScope(ports, {}, async (scope) => openArchives(scope, ports.stores.at(backup.store)))
+  const source = withNextBestBackupHint(archives, ports, world, backup)
   expect((await source.open(NEWER, () => {}, NO_ABORT)).archives).toHaveLength(1)
   const file = openDirectoryStore({ path: folder })
   const whole = await file.read(
@@ -194,5 +210,4 @@ it('a complete-loss recovery suggests the next best backup if the chosen backup 
     exit: 'corrupt',
     hint: expect.stringContaining(`--backup ${folder}/${OLDER}`),
   })
-  await archives.close()
 })

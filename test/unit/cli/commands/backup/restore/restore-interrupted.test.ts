@@ -2,8 +2,8 @@
 // other lock alone.
 import { describe, expect, it } from 'vitest'
 import type { RestoreOptions } from '../../../../../../src/backup/restore/options.ts'
-import { findDetachedRestore, findKilledRestore } from '../../../../../../src/cli/commands/backup/restore/restore.ts'
 import { encodeJournalValue } from '../../../../../../src/engine/journal-values.ts'
+import { findDetachedRestore, findKilledRestore } from '../../../../../../src/operations/restore/interrupted.ts'
 import type { LockHolder } from '../../../../../../src/ports/run-store.ts'
 import { NO_ABORT } from '../../../../../helpers/no-abort.ts'
 import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../../helpers/runs.ts'

@@ -1,23 +1,24 @@
-import { compact } from '../../../collections.ts'
-import { onCode, usageError } from '../../../errors.ts'
-import type { RunStore } from '../../../ports/run-store.ts'
+import { compact } from '../../collections.ts'
+import { onCode, usageError } from '../../errors.ts'
+import type { RunStore } from '../../ports/run-store.ts'
 import {
   acceptsResume,
   findLatestResumableRun,
+  isFromColleague,
   type RunSummary,
   readRunSummary,
   resolveRunId,
-} from '../../../report/history.ts'
-import type { Invocation } from '../../invocation.ts'
-import { printWrapped } from '../../output/text.ts'
-import { findStoreOfRun } from '../../run/store-of-run.ts'
-import { findTeamOfRun, type ResumedRun } from '../../run/team-deps.ts'
-import { isFromColleague, openRunHistory, withClusterOfSummary } from '../../run/team-history.ts'
-import { refineSelection } from '../../terminal.ts'
-import { loadCommandConfig } from '../../wiring/cluster-names.ts'
-import { openLocalState } from '../../wiring/world.ts'
+} from '../../report/history.ts'
+import type { Invocation } from '../invocation.ts'
+import { printWrapped } from '../output/text.ts'
+import { refineSelection } from '../terminal.ts'
+import { loadCommandConfig } from '../wiring/cluster-names.ts'
+import { openLocalState } from '../wiring/world.ts'
+import { findStoreOfRun } from './store-of-run.ts'
+import { findTeamOfRun, type ResumedRun } from './team-deps.ts'
+import { openRunHistory, withClusterOfSummary } from './team-history.ts'
 
-const chooseRun = (store: RunStore, { args: [named], globals, options }: Invocation): RunSummary =>
+const chooseRun = (store: RunStore, { globals, options }: Invocation, named: string | undefined): RunSummary =>
   named === undefined
     ? findLatestResumableRun(store, globals.cluster, compact([options.namespace, options.context, options.project]))
     : readRunSummary(store, resolveRunId(store, named))
@@ -26,10 +27,9 @@ const chooseRun = (store: RunStore, { args: [named], globals, options }: Invocat
  * Finds the run, preferring one of this machine. For such a run, kdr waits only briefly for the backup store,
  * in which colleagues share their runs, to see whether one of them has continued it.
  */
-export const findUnfinishedRun = async (invocation: Invocation): Promise<ResumedRun> => {
-  const [namedRun] = invocation.args
+export const findUnfinishedRun = async (invocation: Invocation, namedRun: string | undefined): Promise<ResumedRun> => {
   const localRun = await openLocalState(invocation.env)
-    .then(({ store }) => chooseRun(store, invocation))
+    .then(({ store }) => chooseRun(store, invocation, namedRun))
     .catch(onCode(null, 'run-not-found', 'no-unfinished-run'))
 
   // Also read the store in which this run was shared, even if the command line names no store.
@@ -48,7 +48,7 @@ export const findUnfinishedRun = async (invocation: Invocation): Promise<Resumed
   if (updatedRun !== null && (namedRun !== undefined || acceptsResume(updatedRun))) return { past: updatedRun, history }
   if (updatedRun !== null)
     invocation.terminal.err(`note: ${updatedRun.shared?.copy?.by ?? 'a colleague'} has ended run ${updatedRun.run}`)
-  return { past: chooseRun(history.store, invocation), history }
+  return { past: chooseRun(history.store, invocation, namedRun), history }
 }
 
 /** Returns an invocation for the cluster of the run, and the run's backup store if nothing else selects it. */

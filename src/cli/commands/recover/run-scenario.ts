@@ -1,0 +1,47 @@
+// Calls the operation `recover` for `kdr recover`, with a scenario and in its loop.
+import { resolve } from 'node:path'
+import { pick } from '../../../collections.ts'
+import type { ExitName } from '../../../errors.ts'
+import { type OperationPorts, onOpenWorld } from '../../../operations/ports.ts'
+import { type RecoverRequest, recover } from '../../../operations/recover/recover.ts'
+import type { RecoveryChoices } from '../../../operations/requests.ts'
+import type { Scenario } from '../../../scenarios/scenario.ts'
+import type { Invocation, InvocationOf } from '../../invocation.ts'
+import { readRestoreSettings } from '../../wiring/backup-store.ts'
+import { readRestoreFlags } from '../backup/restore/flags.ts'
+import type { spec } from './spec.ts'
+
+/** Reads the flags that say how the scenario recovers, except for those that name files to read. */
+export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { rebuilds }: Scenario): RecoveryChoices => {
+  const { options } = invocation
+  const { deployment, restoreRetention, fence, connectStopped } = options
+  return {
+    ...pick(options, ['broker', 'ifNeeded', 'ifStalled', 'maxStarts', 'parallelPods', 'gone', 'backup']),
+    ...(deployment && { deployment: deployment.map((path) => resolve(path)) }),
+    ...(rebuilds && {
+      restore: {
+        ...readRestoreFlags(invocation),
+        ...(restoreRetention && { restoreRetention }),
+        ...((fence === false || readRestoreSettings(invocation).fence === false) && { fence: false }),
+        ...(connectStopped && { connectStopped }),
+      },
+    }),
+  }
+}
+
+/** Without a platform, kdr cannot start or stop nodes. It then prints the steps to do by hand instead. */
+export const recoverOrExplain = async (
+  invocation: Invocation,
+  request: RecoverRequest,
+  ports: OperationPorts,
+): Promise<ExitName> => {
+  const { scenario, choices, dryRun } = request
+  const world = await ports.openWorld(dryRun ? 'read' : 'write', scenario.rebuilds)
+  try {
+    if (world.settings.platform.kind === 'none' && scenario.subject === undefined)
+      return await (await import('../show.ts')).printManualRecovery(invocation, world, scenario, choices)
+    return (await recover(request, onOpenWorld(ports, world))).exit
+  } finally {
+    await world.close()
+  }
+}

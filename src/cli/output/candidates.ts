@@ -1,0 +1,85 @@
+// Prints the backups from which a lost cluster could be rebuilt.
+import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../backup/choose/candidates.ts'
+import { computeBackupLossWindow } from '../../backup/choose/rebuild.ts'
+import { compact } from '../../collections.ts'
+import type { Message } from '../../message.ts'
+import { advise, kdr, spellCommands } from '../../model/advice.ts'
+import { formatDuration, formatInstant, type Instant, type Millis } from '../../units.ts'
+import type { Terminal } from '../terminal.ts'
+import type { AdviceLayout } from './next.ts'
+import { formatTable, measureColumns, wrapText } from './text.ts'
+
+const MAX_CANDIDATE_ROWS = 8
+
+const DEFECT_LABELS: Readonly<Record<BackupDefect['kind'], string>> = {
+  incomplete: 'INCOMPLETE',
+  partial: 'PARTIAL',
+  damaged: 'CORRUPT',
+  'wrong-key': 'WRONG KEY',
+  'old-script': 'OLD SCRIPT',
+}
+
+const formatCandidateDate = (at: Instant): string =>
+  Number.isNaN(at) ? '?' : formatInstant(at).slice(0, 16).replace('T', ' ')
+
+/**
+ * Formats the candidate backups as a table no wider than `columns`, newest first, and marks the `selected` one.
+ * `getLossWindow` gives the longest time whose records a backup lacks. It is left out once a backup is selected,
+ * because the run then measures the loss more exactly.
+ */
+export const formatCandidateTable = (
+  all: readonly BackupCandidate[],
+  selected: BackupCandidate | null,
+  getLossWindow: (candidate: BackupCandidate) => Millis,
+  { columns, selection }: AdviceLayout,
+): readonly Message[] => {
+  const shown = all.slice(0, MAX_CANDIDATE_ROWS)
+  const rows = shown.map((candidate) => {
+    const loss = getLossWindow(candidate)
+    const state = candidate.defect === null ? 'complete' : DEFECT_LABELS[candidate.defect.kind]
+    return [
+      candidate.name,
+      formatCandidateDate(candidate.at),
+      Number.isNaN(loss) ? '?' : formatDuration(loss),
+      candidate === selected ? `${state}, selected` : state,
+    ]
+  })
+
+  // Leave out the reason "wrong key" here. It is the same for every backup, and the error below the table gives it.
+  const defects = shown.flatMap(({ name, defect }) =>
+    defect === null || defect.kind === 'wrong-key'
+      ? []
+      : wrapText(`${name}: ${spellCommands(defect.why, selection)}`, columns, '  ', '    '),
+  )
+
+  const hiddenCount = all.length - shown.length
+  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows].map((row) =>
+    selected === null ? row : row.toSpliced(2, 1),
+  )
+  // If the table is too wide, drop the date column: most names contain their date.
+  const table = [cells, cells.map((row) => row.toSpliced(1, 1))]
+    .map((each) => formatTable(each))
+    .find((lines) => lines.every((line) => measureColumns(line) <= columns))
+
+  return compact([
+    ...(table ??
+      rows.flatMap(([name, , loss, state]) =>
+        wrapText(`${name}: ${state}${selected === null ? `; loses ${loss}` : ''}`, columns, '', '  '),
+      )),
+    ...defects,
+    hiddenCount > 0 && advise`and ${hiddenCount} older: ${kdr('backup', 'list')}`,
+  ])
+}
+
+export const printCandidates = (
+  terminal: Terminal,
+  all: readonly BackupCandidate[],
+  selected: BackupCandidate | null,
+  criteria: BackupCriteria,
+): void => {
+  if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
+  const getLossWindow = (each: BackupCandidate) =>
+    each.at > criteria.now ? Number.NaN : computeBackupLossWindow(each, criteria)
+  const table = formatCandidateTable(all, selected, getLossWindow, terminal)
+  for (const line of table) terminal.err(line)
+}

@@ -1,0 +1,84 @@
+// Implements the ports of the operations for one command line.
+import { existsSync } from 'node:fs'
+import { omitUndefined } from '../../collections.ts'
+import { resolveStateDir } from '../../config/load.ts'
+import type { FoundRun, OperationPorts } from '../../operations/ports.ts'
+import type { LocalState } from '../../operations/world.ts'
+import type { Invocation } from '../invocation.ts'
+import { printCandidates } from '../output/candidates.ts'
+import { printWrapped } from '../output/text.ts'
+import { refineSelection } from '../terminal.ts'
+import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
+import { withClusterName } from '../wiring/cluster-names.ts'
+import { openPair, selectPair } from '../wiring/pair.ts'
+import { findLastLocation } from '../wiring/sightings.ts'
+import { openLocalState, openWorld } from '../wiring/world.ts'
+import { parseForcedGuards, parseGrants } from './approval.ts'
+import { compareWithStore } from './evidence.ts'
+import { readIncidentSources } from './incident.ts'
+import { readSchemasFlag } from './schemas-file.ts'
+import type { SessionSettings } from './session.ts'
+import { findTeamOfRun } from './team-deps.ts'
+import { openRunHistory } from './team-history.ts'
+
+const buildPorts = (invocation: Invocation, settings: SessionSettings, localState: LocalState): OperationPorts => {
+  const { terminal, interruption, env, options } = invocation
+  return {
+    interrupt: interruption,
+    localState,
+    stateFolder: resolveStateDir(env),
+    stores: {
+      isNamed: options.store !== undefined,
+      choose: (backup) => toStoreAccess(chooseBackupStore(invocation, backup)),
+      at: (where) => toStoreAccess(chooseStoreByLocation(invocation, where)),
+    },
+    select: ({ cluster, store }) => {
+      const named = cluster === undefined ? invocation : withClusterName(invocation, cluster)
+      return buildPorts({ ...named, options: { ...named.options, ...omitUndefined({ store }) } }, settings, localState)
+    },
+    openWorld: (access, usesRebuildLogin = false) => openWorld({ ...invocation, usesRebuildLogin }, access),
+    openPair: async (name, access) => openPair(invocation, await selectPair(invocation, name), access),
+    openSession: async (world, plan, dryRun) =>
+      (await import('./session.ts')).openRunSession(invocation, world, { plan, dryRun }, settings),
+    openLoadSharing: async (...request) => (await import('./load-sharing.ts')).openLoadSharing(invocation, ...request),
+    findRun: async (named) => {
+      const { findUnfinishedRun, selectClusterOfRun } = await import('./find-run.ts')
+      const { past, history } = await findUnfinishedRun(invocation, named)
+      const openCluster: FoundRun['openCluster'] = (run, continued) => {
+        const { runInvocation, store } = selectClusterOfRun(invocation, run)
+        const resumed = { past: continued, history }
+        return { ports: buildPorts(runInvocation, { ...settings, resumed }, localState), store }
+      }
+      return { past, history, openCluster }
+    },
+    openHistory: async (world) =>
+      (await openRunHistory(invocation, { also: findTeamOfRun(invocation, world, undefined, () => {}) })).store,
+    readHealthyAt: async (target) => (await readIncidentSources(env, localState.store, target)).healthyAt,
+    findLastLocation: (...request) => findLastLocation(invocation, ...request),
+    compareWithStore: (...request) => compareWithStore(invocation, ...request),
+    noteTopicRestore: async (world, where, result) => {
+      const target = { invocation, world, chosen: chooseStoreByLocation(invocation, where) }
+      return (await import('./resets.ts')).noteTopicRestore(target, result)
+    },
+    saveBackupSchemas: async (world, backup) => {
+      const { extractBackupSchemas } = await import('../wiring/backup-schemas.ts')
+      return readSchemasFlag(await extractBackupSchemas(invocation, world, backup), terminal)
+    },
+    exists: existsSync,
+    note: (text, verbatim) => (verbatim ? terminal.err(text) : printWrapped(terminal, text)),
+    showCandidates: (...candidates) => printCandidates(terminal, ...candidates),
+    adviseOnCluster: (name, pair) =>
+      refineSelection(terminal, { cluster: { name, pair, config: invocation.globals.config } }),
+  }
+}
+
+/** Also checks the flags that approve, so that a typing error in them fails before kdr reads a cluster. */
+export const openOperationPorts = async (
+  invocation: Invocation,
+  settings: SessionSettings = {},
+): Promise<OperationPorts> => {
+  const approving = { terminal: invocation.terminal, options: settings.flags ?? invocation.options }
+  parseForcedGuards(approving)
+  parseGrants(approving)
+  return buildPorts(invocation, settings, await openLocalState(invocation.env))
+}

@@ -1,0 +1,79 @@
+// The operation `restore`: chooses a backup, and restores it into a running cluster.
+import { withEarlierChain } from '../../backup/choose/earlier-chain.ts'
+import { chooseLatest, describeBackupAfterReset } from '../../backup/choose/latest.ts'
+import { withOmissions } from '../../backup/choose/omissions.ts'
+import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
+import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
+import type { RunResult } from '../../engine/interaction.ts'
+import { advise, kdr } from '../../model/advice.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { identifyCluster, resolveBackupName, toBackupName } from '../backup-names.ts'
+import { runPlan } from '../plans.ts'
+import type { OperationPorts } from '../ports.ts'
+import type { RestoreChoices, RunRequest } from '../requests.ts'
+import { withRestoreStore } from './choices.ts'
+import { readMeasuredLoads } from './records.ts'
+
+interface RestoreRequest extends RunRequest {
+  /** The name or the path of a backup, or `latest`. */
+  readonly backup: string
+  readonly choices: RestoreChoices
+  /** Sets only the retention of the topics back to the values in the backup. */
+  readonly retentionOnly?: boolean
+}
+
+/**
+ * Returns the name of the backup, and throws if it is missing or corrupt. So a wrong name fails before kdr reads the
+ * cluster.
+ */
+const resolveExistingBackup = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
+  const name = await resolveBackupName(store, given, signal)
+  return (await isLegacyArchive(store, name, signal)) ? name : (await findBackup(store, name, signal)).name
+}
+
+/**
+ * Returns the options of the restore. The coordinator replaces `latest` by the exact name, so that a resume restores
+ * the same backup. The other shards keep `latest`, and load whichever backup the coordinator restores.
+ */
+export const chooseRestoreOptions = async (
+  { backup, choices, retentionOnly }: RestoreRequest,
+  ports: OperationPorts,
+  isCoordinator: boolean,
+): Promise<RestoreOptions> => {
+  const { signal } = ports.interrupt
+  const chosen = ports.stores.choose(backup)
+  const stored = withRestoreStore(ports, chosen, choices)
+  const command = (name: string) => kdr('backup', 'restore', name, retentionOnly ? 'retention' : choices.what)
+  const identify = async () => {
+    const world = await ports.openWorld('read')
+    return identifyCluster(world, command, signal).finally(world.close)
+  }
+
+  return chosen.use(async (store) => {
+    const takesLatest = toBackupName(backup) === 'latest'
+    const latest =
+      takesLatest && isCoordinator ? await chooseLatest(store, { identify, toTime: choices.toTime }, signal) : null
+    const name = takesLatest ? (latest?.backup.name ?? 'latest') : await resolveExistingBackup(store, backup, signal)
+    for (const { why } of latest === null ? [] : describeBackupAfterReset(latest)) ports.note(advise`note: ${why}`)
+    const damage = await describeKnownDamage(store, name, signal)
+    if (damage !== null) ports.note(`note: ${damage}`)
+    if (!isCoordinator) return { ...stored, name }
+
+    // Add an earlier backup if the time to restore needs one, and the topics that `latest` lacks.
+    const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
+    const keyring = await chosen.loadKeyring()
+    const source = openArchiveSource(store, keyring, ports.localState.clock, { dryRun: true })
+    const options = await withEarlierChain(store, source, { ...stored, name }, signal)
+    return latest === null ? options : withOmissions({ store, keyring }, latest, options, signal)
+  })
+}
+
+/** If the same restore was interrupted earlier, this resumes that run instead of starting one. */
+export const restore = async (request: RestoreRequest, ports: OperationPorts): Promise<RunResult> => {
+  const options = await chooseRestoreOptions(request, ports, true)
+  if (request.retentionOnly)
+    return runPlan(ports, { kind: 'retention', options: { ...options, what: 'metadata' } }, request)
+  const measuredLoads = await readMeasuredLoads(ports, ports.stores.choose(request.backup))
+  return runPlan(ports, { kind: 'restore', options: { ...options, measuredLoads } }, request)
+}

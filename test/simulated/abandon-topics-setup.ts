@@ -17,6 +17,7 @@ import { composeAbandon } from './abandon-and-recover.ts'
 import { parseAcl } from './authorizer.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { onceAt, openLiveLoss } from './live-clients-setup.ts'
+import { withSurroundings } from './operations.ts'
 import { composeRestore, dumpPartition } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -53,13 +54,14 @@ export const composeTopicAbandon = async ({ simulation, store }: Cluster, run: s
     ...given,
   }
   const deps = await composeAbandon(composeRun(simulation).deps as RunDeps<unknown>, run, { sources, options })
+  const scenario = withSurroundings(deps.scenario, { backups: store })
   const questions: string[] = []
   const ask: typeof GRANTS.ask = async (gate, ...rest) => {
     if (questions.push(gate.text.join('\n')) === 1) await atQuestion?.()
     return GRANTS.ask(gate, ...rest)
   }
   return {
-    deps: { ...deps, approver: { ...GRANTS, ask }, events: (event: RunEvent) => void onEvent?.(event) },
+    deps: { ...deps, scenario, approver: { ...GRANTS, ask }, events: (event: RunEvent) => void onEvent?.(event) },
     questions,
   }
 }

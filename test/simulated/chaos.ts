@@ -1,13 +1,11 @@
 // Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, changes lose their
 // answers, and another incident happens while kdr waits at a gate. Whatever the outcome, kdr must not make anything
 // worse, and no good news may be false.
-
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import type { Runbook } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -41,6 +39,7 @@ import {
 import type { AcknowledgedRecord } from './inspector.ts'
 import { handOverRecords } from './ledger.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
+import { operate } from './operations.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 /** Most of a run is polling, which is not under test here. */
@@ -262,7 +261,7 @@ export const runChaosCase = async (
   const broker = advised === null ? chaosCase.broker : advised.broker
   const entry = SCENARIOS.find(({ id }) => id === (advised?.scenario ?? chaosCase.scenario))
   if (entry === undefined) throw new Error(`there is no scenario ${chaosCase.scenario}`)
-  const scenario = build(await loadRunbook(entry))
+  const scenario = await loadRunbook(entry)
   const force = chaosCase.acceptsLoss ? ['UNCLEAN', 'G2'] : []
   const logIncident = (description: string) => void story.push(`meanwhile: ${description}`)
   const composeDeps = (current: Simulation) =>
@@ -276,10 +275,10 @@ export const runChaosCase = async (
       ...(broker === null ? {} : { broker }),
     }).deps
   if (chaosCase.crash !== null) simulation.crashAfterLine(chaosCase.crash)
-  const first = await executeRun(composeDeps(simulation)).catch(() => null)
+  const first = await operate(composeDeps(simulation), undefined, build).catch(() => null)
   const after = first === null ? simulation.reboot() : simulation
   const [id] = after.store.list()
-  const result = first ?? (id === undefined ? null : await executeRun(composeDeps(after), id).catch(() => null))
+  const result = first ?? (id === undefined ? null : await operate(composeDeps(after), id, build).catch(() => null))
   await after.clock.sleep(seconds(15))
   const balance = readBalance(accepted)
   const harms = [...judgeKeptRecords(balance), ...listHarms(after, wasEmptied)]

@@ -18,6 +18,7 @@ import { seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun } from './harness.ts'
+import { withSurroundings } from './operations.ts'
 import {
   backUpSimulation,
   DEFAULT_RESTORE_OPTIONS,
@@ -84,6 +85,8 @@ export const composeRebuild = (
       ...rebuild,
     },
   }
+  const passwordOf = (user: string) =>
+    user === 'alice' ? known('s3cret', 'test') : unknown(`no password for ${user}`, 'test')
   const wire = wireCompleteLoss({
     ...NO_SCENARIO_SOURCES,
     archives: {
@@ -97,10 +100,10 @@ export const composeRebuild = (
       keyring: null,
       saveOptions: async () => ({ encryption: null, kdrVersion: '0', holder: 'test' }),
     }),
-    passwordOf: (user) => (user === 'alice' ? known('s3cret', 'test') : unknown(`no password for ${user}`, 'test')),
+    passwordOf,
   })
   const steps = (given: Parameters<typeof wire>[0]) => arrangeTasks(COMPLETE_LOSS_STEPS, wire(given))
-  const scenario = { ...completeLossRunbook, steps }
+  const scenario = withSurroundings({ ...completeLossRunbook, steps }, { backups: store, passwordOf })
   const { deps, events } = composeRun(simulation, { scenario, approver: createDrillApprover(true), ...overrides })
   return { deps: { ...deps, options }, events }
 }

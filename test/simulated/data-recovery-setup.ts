@@ -12,6 +12,7 @@ import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import { withSurroundings } from './operations.ts'
 import { backUpSimulation, dumpPartition } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
@@ -135,7 +136,7 @@ export class Shop {
     given: Partial<RunDeps<RecoveryOptions>> = {},
   ) {
     const { deps, events } = composeRun(this.simulation, {
-      scenario: await loadRunbook(entry, toStoreSources(this.store)),
+      scenario: withSurroundings(await loadRunbook(entry, toStoreSources(this.store)), { backups: this.store }),
       ...given,
     })
     const name = entry.subject === 'topic' ? 'orders' : 'billing'

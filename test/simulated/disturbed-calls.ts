@@ -1,14 +1,13 @@
 // Disturbs one call to a port in the recovery of a scenario's usual fault, and compares the run with an undisturbed one.
-
 import { compact } from '../../src/collections.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
 import { interceptRequests, type RequestInterceptor } from '../../src/ports/intercept.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
 import { seconds } from '../../src/units.ts'
 import { parseAcl } from './authorizer.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 import { openUsualFault } from './usual-runs.ts'
 
@@ -95,10 +94,10 @@ const play = async (id: string, disturbed?: DisturbedCall) => {
     },
   }
 
-  let result = await executeRun(watched)
+  let result = await operate(watched)
   if (disturbed?.isChange && ['failed', 'unknown', 'stopped'].includes(result.exit)) {
     await simulation.clock.sleep(seconds(60))
-    result = await executeRun(watched, result.run)
+    result = await operate(watched, result.run)
   }
   // A disturbance takes time, so the run may miss its RTO.
   const outcome = result.exit === 'breached' ? 'ok' : result.exit

@@ -1,7 +1,6 @@
 // Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only
 // false good news counts.
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
 import { OFFSETS_TOPIC } from '../../src/model/contents.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
@@ -15,6 +14,7 @@ import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun } from './harness.ts'
 import { getRecordId } from './ledger.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 /** Partitions without a serving leader, or without one of their replicas. */
@@ -94,7 +94,7 @@ export const checkVerificationClaims = async (simulation: Simulation): Promise<r
   } as unknown as RunDeps<VerifyOptions>
   const [result, problems] = await observeWithProblems(
     () => listProblems(simulation),
-    () => executeRun(run).catch(() => null),
+    () => operate(run).catch(() => null),
   )
   return result?.exit === 'ok' ? reportFalseClaim('PASS', problems) : []
 }

@@ -1,6 +1,5 @@
 // Recovers as an operator does: diagnose, run the advised command, and diagnose again.
 import { createGrantApprover } from '../../src/engine/approval.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
@@ -10,6 +9,7 @@ import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, listViolations } from './harness.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(60) }
@@ -67,7 +67,7 @@ const runAdvisedCommand = async (
     if (error instanceof KdrError) return { outcome: `threw ${error.code}`, why: error.message }
     throw error
   }
-  return executeRun(deps).then(({ outcome, why }) => ({ outcome, why }), failed)
+  return operate(deps).then(({ outcome, why }) => ({ outcome, why }), failed)
 }
 
 /** Ends when no command is advised and the cluster has recovered, or after `maxRounds`. */

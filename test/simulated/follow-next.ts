@@ -2,7 +2,7 @@
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
-import { executeRun, loadRunState } from '../../src/engine/runner.ts'
+import { loadRunState } from '../../src/engine/runner.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
@@ -14,6 +14,7 @@ import { NO_ABORT } from '../helpers/no-abort.ts'
 import { listProblems } from './false-claims.ts'
 import { composeRun } from './harness.ts'
 import { handOverRecords } from './ledger.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(5), heartbeat: seconds(60) }
@@ -59,7 +60,7 @@ export const runCommand = async (
     events,
     ...(broker === undefined ? {} : { broker }),
   })
-  return executeRun(deps, run ?? undefined)
+  return operate(deps, run ?? undefined)
 }
 
 export const diagnoseNow = async (simulation: Simulation) =>

@@ -1,14 +1,13 @@
 // Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be
 // applied twice. One file per scenario lists the cases.
-
 import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import type { PlainWord } from '../../src/model/evidence.ts'
 import { seconds } from '../../src/units.ts'
 import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { composeRun, listViolations } from './harness.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 export interface KillCase {
@@ -45,8 +44,8 @@ const resumeAfterKill = async (second: Simulation, given: KillCase['given']): Pr
   const [id] = second.store.list()
   const { deps } = composeRun(second, { pace: SLOW_POLLING, ...given, ...(id === undefined ? {} : { takeOver: id }) })
   const lines = id === undefined ? [] : second.store.find(id).read().lines
-  if (id === undefined || lines.length === 0) return executeRun(deps)
-  return lines.at(-1)?.includes('"type":"run.finished"') === true ? null : executeRun(deps, id)
+  if (id === undefined || lines.length === 0) return operate(deps)
+  return lines.at(-1)?.includes('"type":"run.finished"') === true ? null : operate(deps, id)
 }
 
 /** Polls less often than at a terminal: most of a run is polling, which is not under test here. */
@@ -86,7 +85,7 @@ const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | '
   const first = await killCase.broken()
   if (kind === 'after') first.crashAfterLine(line)
   else first.crashBeforeLine(line)
-  await executeRun(composeRun(first, { pace: SLOW_POLLING, ...killCase.given }).deps).catch(() => {})
+  await operate(composeRun(first, { pace: SLOW_POLLING, ...killCase.given }).deps).catch(() => {})
   const second = first.reboot()
   return { second, result: await resumeAfterKill(second, killCase.given) }
 }
@@ -107,7 +106,7 @@ export const describeKills = (cases: readonly KillCase[]): void => {
           run,
           outcome: ended,
           why,
-        } = await executeRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
+        } = await operate(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
         const journal = unkilled.store.find(run).read().lines

@@ -96,7 +96,8 @@ const openPorts = <Options>(
     localState: { store, actor, clock: given.ports.clock },
     stateFolder: '/state',
     stores: toOnlyStore(backups ?? null),
-    select: ({ store: named }) => (named?.includes('/stranded-') ? { ...ports, stores: toOnlyStore(stranded ?? null) } : ports),
+    select: ({ store: named }) =>
+      named?.includes('/stranded-') ? { ...ports, stores: toOnlyStore(stranded ?? null) } : ports,
     openWorld: async () => world,
     openPair: async () => pair!,
     openSession: async () => session,

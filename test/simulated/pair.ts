@@ -31,6 +31,7 @@ import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { toStoreSources } from './data-recovery-setup.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import { withSurroundings } from './operations.ts'
 import { appendRecord, isServing, type MirrorConfig, REPLAY_FILTER, readLog, SimMirror } from './pair-mirror.ts'
 import { backUpSimulation } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
@@ -379,7 +380,9 @@ export class SimPair {
       openBackups: toStoreSources(this.backups).openStore,
       openStranded: toStoreSources(this.strandedStore).openStore,
     }
-    const { world, scenario } = composePairRun(this.#open(), kind, stores, () => {})
+    const pair = this.#open()
+    const { world, scenario: runbook } = composePairRun(pair, kind, stores, () => {})
+    const scenario = withSurroundings(runbook, { pair, backups: this.backups, stranded: this.strandedStore })
     const reporter = createPairReporter()
     const events: RunEvent[] = []
     const grants = {

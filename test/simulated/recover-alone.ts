@@ -2,7 +2,6 @@ import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { findIncidentRuns, readLossSoFar } from '../../src/engine/incident.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
-import { executeRun } from '../../src/engine/runner.ts'
 import { isLossFound } from '../../src/model/loss.ts'
 import { resolveScenario } from '../../src/operations/recover/options.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
@@ -10,6 +9,7 @@ import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.
 import { seconds } from '../../src/units.ts'
 import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRealRun } from './harness.ts'
+import { operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 /** `given` applies to every run. `beforeRun` happens between a diagnosis and its run. */
@@ -36,7 +36,8 @@ export const recoverAlone = (
           given.events?.(event)
         },
       })
-      return { exit: (await executeRun(deps, resume ?? undefined)).exit, events }
+      const { exit } = await operate(deps, resume ?? undefined, given.scenario && (() => deps.scenario))
+      return { exit, events }
     },
     wait: (duration) => simulation.clock.sleep(duration),
     endIncident: async ({ survey: { target, takenAt } }) => {

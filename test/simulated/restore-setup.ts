@@ -13,6 +13,7 @@ import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'
+import { withSurroundings } from './operations.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 import { forbidUnaskedFacts } from './unasked-facts.ts'
 
@@ -140,7 +141,7 @@ export const composeRestore = (
   return {
     deps: {
       ...deps,
-      ...forbidUnaskedFacts(scenario, deps.observe),
+      ...forbidUnaskedFacts(withSurroundings(scenario, { backups: store }), deps.observe),
       options: { ...DEFAULT_RESTORE_OPTIONS, ...options },
     } as unknown as RunDeps<RestoreOptions>,
     events,

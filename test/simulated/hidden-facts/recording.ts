@@ -3,7 +3,7 @@
 import { pick, pushToGroup } from '../../../src/collections.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
-import { executeRun } from '../../../src/engine/runner.ts'
+import type { Runbook, RunbookPart } from '../../../src/engine/step/runbook.ts'
 import { type ForEachPart, isWriteStep, type Step } from '../../../src/engine/step.ts'
 import { walkRunbook } from '../../../src/engine/walk.ts'
 import type { Survey } from '../../../src/model/survey.ts'
@@ -12,6 +12,7 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { seconds } from '../../../src/units.ts'
 import { mapParts } from '../map-parts.ts'
+import { operate } from '../operations.ts'
 import { covers, type Fact, FactSet, type View } from './facts.ts'
 import { failRead, interceptReads, interceptStore, watchReads } from './reads.ts'
 
@@ -115,8 +116,8 @@ export const recordRun = async (deps: RunDeps<unknown>, store: BackupStore | nul
     reads: new FactSet(),
   }
   let last: Survey | undefined
-  const steps = (options: unknown) =>
-    mapParts(deps.scenario.steps(options), {
+  const recordTasks = (parts: readonly RunbookPart[]) =>
+    mapParts(parts, {
       step: (step, key) => recordTask(recording, step, key, () => last),
       choice: (choice) => choice,
       loop: (loop) => ({
@@ -128,9 +129,17 @@ export const recordRun = async (deps: RunDeps<unknown>, store: BackupStore | nul
       }),
     })
   const restoreStore = interceptStore(store, watchReads(recording.reads.add))
-  await executeRun({
+  // A replay needs the runbook and the options that the operation has built.
+  let built = deps
+  const record = (scenario: Runbook<unknown>): Runbook<unknown> => ({
+    ...scenario,
+    steps: (options) => {
+      built = { ...deps, scenario, options }
+      return recordTasks(scenario.steps(options))
+    },
+  })
+  const watched: RunDeps<unknown> = {
     ...deps,
-    scenario: { ...deps.scenario, steps },
     approver: createDrillApprover(true),
     pace: { poll: seconds(5), heartbeat: seconds(60) },
     observe: async (...request) => {
@@ -141,8 +150,9 @@ export const recordRun = async (deps: RunDeps<unknown>, store: BackupStore | nul
       if (event.type === 'choice.made') recording.branches.set(event.choose, event.branch)
       deps.events(event)
     },
-  }).finally(restoreStore)
-  return recording
+  }
+  await operate(watched, undefined, record).finally(restoreStore)
+  return { ...recording, deps: built }
 }
 
 const createInstantClock = (begins: number): Clock => {

@@ -1,13 +1,12 @@
 // A resume repeats no settled change, although clients have written since the kill. One run of each runbook is killed
 // after every step in turn. With KDR_KILLS=all, a new run is also killed at each single line of the journal.
-
 import { describe, expect, it } from 'vitest'
 import { createJunitReport } from '../../../src/cli/output/junit.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { type JournalLine, readJournal } from '../../../src/engine/journal.ts'
-import { executeRun } from '../../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../../src/engine/step.ts'
 import { KILLS_ALL } from '../../helpers/repetitions.ts'
+import { operate } from '../operations.ts'
 import { type Incident, RUNBOOK_CASES } from '../runbook-cases.ts'
 
 /** Until the switch, a mirror may overwrite the offsets on a side that has no clients yet. So kdr sets them again. */
@@ -38,7 +37,7 @@ const live = async (incident: Incident, resumed?: string, isLast?: (event: RunEv
     junit.sink(event)
     return isLast?.(event) === true
   })
-  const result = await executeRun({ ...deps, takeOver: resumed ?? null }, resumed).catch((error: unknown) => {
+  const result = await operate({ ...deps, takeOver: resumed ?? null }, resumed).catch((error: unknown) => {
     expect(String(error)).toContain('killed')
     return null
   })

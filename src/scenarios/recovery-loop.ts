@@ -303,6 +303,19 @@ const hasMissedFailure = (attempt: RecoveryAttempt, survey: Survey): boolean => 
 }
 
 /**
+ * Tells whether a guard has refused the start of the first broker. Every recovery starts brokers under the same guards,
+ * so the one for several brokers would be refused too.
+ */
+const isFirstStartRefused = (attempt: RecoveryAttempt, survey: Survey): boolean => {
+  const failed = findFailedStep(attempt)
+  return (
+    failed?.step === 'start-broker' &&
+    failed.kind === 'refused' &&
+    listSeenNodes(survey).every(({ roles, state }) => !roles.includes('broker') || isKnownAs(state, 'stopped'))
+  )
+}
+
+/**
  * Tells whether the last run asked for a repair by hand, and no other node has failed since. Running the same recovery
  * would then only repeat that request.
  */
@@ -310,12 +323,11 @@ const awaitsRepair = (
   { scenario, broker }: RecoveryRequest,
   last: RecoveryAttempt | undefined,
   survey: Survey,
-): boolean =>
-  last?.request.scenario === scenario &&
-  last.request.broker === broker &&
-  !hasMissedFailure(last, survey) &&
-  findRunEnd(last)?.advice?.command === null &&
-  (last.exit === 'refused' || findFailedStep(last)?.kind === 'blocked')
+): boolean => {
+  if (last === undefined || hasMissedFailure(last, survey) || findRunEnd(last)?.advice?.command !== null) return false
+  if (last.request.scenario !== scenario) return scenario === 'multi-broker' && isFirstStartRefused(last, survey)
+  return last.request.broker === broker && (last.exit === 'refused' || findFailedStep(last)?.kind === 'blocked')
+}
 
 const END_EXITS: Partial<Record<RecoveryEnd, ExitName>> = { healthy: 'ok', unknown: 'unknown', locked: 'locked' }
 

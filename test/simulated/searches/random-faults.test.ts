@@ -27,6 +27,7 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [1845, 'kill:q1,q2 wait:11 wipe:q3 wait:11 @4:killkdr'],
   [100, 'reassign kill:b2 wait:1 isolate:b3 wait:11 @2:killkdr'],
   [208, 'unclean:b2 transact hang:b1 wait:11 hang:b3 wait:11 rollback:b2 wait:11'],
+  [734, 'unclean:b3 kill:q1 wait:11 hang:b2 wait:11 blackout:all wait:1'],
 ]
 const DRAWN_EPISODES = Array.from({ length: countSeeds(28) }, (_, at): SeededPlan => [at + 1, drawPlan(at + 1)])
 

@@ -116,14 +116,9 @@ export interface LogEndOffsets {
   readonly leaderEpoch: number
   /**
    * Every replica that answered for itself, with or without a leader; `epoch` is that of its last record, null: not
-   * known, or the log is empty. `isTrimmed` is set if its disk shows that its oldest segments were removed.
+   * known, or the log is empty.
    */
-  readonly local: readonly {
-    readonly broker: number
-    readonly end: number
-    readonly epoch: number | null
-    readonly isTrimmed?: true
-  }[]
+  readonly local: readonly { readonly broker: number; readonly end: number; readonly epoch: number | null }[]
 }
 
 /** A live replica outside the ISR. */

@@ -555,20 +555,24 @@ export const compareOfflinePartitions = (
     .map((row) => compareReplicas(now, facts, row))
 }
 
+/** Whether a listing of the broker's disk shows that the oldest segments of this partition were removed. */
+export const isListedAsTrimmed = (now: Survey, { disks }: ReplicaFacts, name: string, broker: number): boolean => {
+  const listing = disks.get(broker)
+  const onDisk = listing?.known === true ? listing.value.replicas.get(name) : undefined
+  return onDisk !== undefined && findRemovedFrom(now, onDisk) !== null
+}
+
 /**
  * Returns the cluster's state `now` with exact leader epochs for the partitions that have no leader. A broker reports
  * the epoch of its record with the latest timestamp, which need not be its last one. So this takes the epoch of the
- * last record from the disk instead, where the log there has the same end. It also marks the logs whose oldest
- * segments were removed.
+ * last record from the disk instead, where the log there has the same end.
  */
 export const applyDiskEpochs = (now: Survey, { disks }: ReplicaFacts): Survey => {
   if (!now.logs.known || disks.size === 0) return now
   const withDiskEpoch = (name: string, copy: LogEndOffsets['local'][number]) => {
     const listing = disks.get(copy.broker)
     const onDisk = listing?.known === true ? listing.value.replicas.get(name) : undefined
-    if (onDisk?.end !== copy.end) return copy
-    const removed = findRemovedFrom(now, onDisk) !== null && { isTrimmed: true as const }
-    return { ...copy, epoch: onDisk.written ?? copy.epoch, ...removed }
+    return onDisk?.end === copy.end && onDisk.written !== null ? { ...copy, epoch: onDisk.written } : copy
   }
   const logs = new Map(now.logs.value)
   for (const [name, ends] of logs)

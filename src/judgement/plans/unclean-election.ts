@@ -176,6 +176,8 @@ type LeaderlessFacts = {
   readonly before: LogEndOffsets | undefined
   /** The brokers that the operator has given up. */
   readonly given: readonly number[]
+  /** Whether the oldest segments of a partition were removed from a broker's disk. */
+  readonly isTrimmed: (name: string, broker: number) => boolean
 }
 
 /**
@@ -226,8 +228,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
     )
   }
 
-  const logs = (facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker))
-  const candidates = rankCandidates(logs.map(({ broker, end, epoch }) => ({ broker, end, epoch })))
+  const candidates = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
   const unreadable = live.filter(
     (id) => !candidates.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
   )
@@ -245,7 +246,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   // the assignment need not be reordered if that is among them.
   const best = candidates[0] as ElectionCandidate
   const longest = candidates.filter((one) => isEquallyGood(one, best))
-  const whole = longest.filter(({ broker }) => !logs.some((log) => log.broker === broker && log.isTrimmed))
+  const whole = longest.filter(({ broker }) => !facts.isTrimmed(name, broker))
   const choices = whole.length > 0 ? whole : longest
   const chosen = choices.find(({ broker }) => broker === firstLive) ?? choices[0] ?? best
   return planUncleanElection(facts, chosen, candidates, lastKnownIsr)
@@ -299,6 +300,7 @@ export const assessLeaderless = (
   now: Survey,
   before: (name: string) => LogEndOffsets | undefined,
   givenUp: readonly number[] = [],
+  isTrimmed: LeaderlessFacts['isTrimmed'] = () => false,
 ): readonly LeaderlessVerdict[] => {
   if (!now.partitions.known) return []
   const table = now.partitions.value
@@ -307,7 +309,15 @@ export const assessLeaderless = (
     .filter((row) => row.leader < 0 && !awaitsElectionByLogs(now, row))
     .map((row) => {
       const name = formatPartition(row)
-      return classifyLeaderless({ now, table, row, ends: ends.get(name), before: before(name), given: givenUp })
+      return classifyLeaderless({
+        now,
+        table,
+        row,
+        ends: ends.get(name),
+        before: before(name),
+        given: givenUp,
+        isTrimmed,
+      })
     })
 }
 

@@ -26,7 +26,7 @@ import { listHangingTransactions, listProvenHanging } from '../../judgement/diag
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
+import { applyDiskEpochs, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
 import { describeRemoteLoss } from '../../judgement/loss/tiering.ts'
 import {
   assessLeaderless,
@@ -77,7 +77,12 @@ const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coor
  * `unclean` election, or no election for now (`nobody`).
  */
 const judgePartitions = (now: Survey, { snapshot, outage, disks }: LeaderlessInputs): readonly LeaderlessVerdict[] =>
-  assessLeaderless(applyDiskEpochs(now, disks.facts()), (name) => snapshot.value().ends[name], outage.value().gone)
+  assessLeaderless(
+    applyDiskEpochs(now, disks.facts()),
+    (name) => snapshot.value().ends[name],
+    outage.value().gone,
+    (name, broker) => isListedAsTrimmed(now, disks.facts(), name, broker),
+  )
 
 /**
  * Repeats the survey until kdr can name a possible leader for every leaderless partition, at most 21 times. A broker

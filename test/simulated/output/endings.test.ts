@@ -306,7 +306,11 @@ it('repeats the choices of the command that began a run, also after its resume',
   const { boot } = await RUNBOOK_CASES.find(({ id }) => id === 'offsets')!.open()
   const words = toWords(REQUESTS['offsets']!.join(' '))
   const first = await boot()
-  const { run } = await executeRun({ ...first, ...insert(1, makeStep({ resolve: async () => ({ unknown: 'unseen' }) }))(first), typed: { words, grants: [] } })
+  const { run } = await executeRun({
+    ...first,
+    ...insert(1, makeStep({ resolve: async () => ({ unknown: 'unseen' }) }))(first),
+    typed: { words, grants: [] },
+  })
   const second = { ...(await boot()), selection: { typed: ['runs', 'resume', run] } }
   const { hint } = await executeRun({ ...second, ...refuse(second) }, run)
   expect(await expectSameRequest(words, hint)).toBe(1)

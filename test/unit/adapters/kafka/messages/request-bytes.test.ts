@@ -46,6 +46,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   DescribeProducers: partitions,
   DescribeShareGroupOffsets: ['g', 'h'],
   DescribeTopicPartitions: { topics: ['a'], cursor: { topic: 'a', partition: 4 } },
+  DescribeTopicPolicies: { type: 'topic', names: ['a', 'b'], keys: ['k'] },
   DescribeTransactions: ['x'],
   ElectLeaders: { kind: 'preferred', partitions, timeout: 9 },
   Fetch: { topic: 'a', partition: 1, offset: 5n, maxBytes: 6, maxWait: 7, leaderEpoch: 8, rack: 'r' },

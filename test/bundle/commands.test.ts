@@ -66,6 +66,8 @@ beforeAll(async () => {
   writeFileSync(join(home, 'bin', 'ssh'), '#!/bin/sh\necho "no such host in this test" >&2\nexit 255\n', {
     mode: 0o755,
   })
+  // The released run was on a cluster of this name.
+  writeFileSync(join(home, 'rel.yaml'), 'clusters: { rel: { platform: { process: { state: lab.json } } } }')
   const clusters = {
     down: { platform: { process: { state: 'lab.json' } }, prometheus: { url: `http://${closed}` } },
     pods: { platform: { kubernetes: { namespace: 'kafka' } } },
@@ -143,6 +145,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`runs report ${KILLED}`, 0, 'Lessons learned'],
   [`runs handover ${KILLED}`, 0, 'kafka2 was killed'],
   [`runs abandon ${KILLED} --close-only --take-over ${KILLED} --dry-run`, 0, 'would be closed'],
+  [`runs abandon ${KILLED} --config=rel.yaml --dry-run`, 5, 'switch back to that cluster'],
   [`runs resume ${KILLED} ${CONFIG} --cluster down`, 2, 'recovers rel, not down'],
   ['backup verify latest --store backups --level record --relist', 0, 'decoded 1,222 records'],
   ['backup verify latest --store backups --workers 1', 0, 'intact'],

@@ -16,6 +16,7 @@ import { openLocalState, openWorld } from '../wiring/world.ts'
 import { parseForcedGuards, parseGrants } from './approval.ts'
 import { compareWithStore } from './evidence.ts'
 import { readIncidentSources } from './incident.ts'
+import { noteTopicRestore } from './resets.ts'
 import { readSchemasFlag } from './schemas-file.ts'
 import type { SessionSettings } from './session.ts'
 import { findTeamOfRun } from './team-deps.ts'
@@ -56,10 +57,8 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
     readHealthyAt: async (target) => (await readIncidentSources(env, localState.store, target)).healthyAt,
     findLastLocation: (...request) => findLastLocation(invocation, ...request),
     compareWithStore: (...request) => compareWithStore(invocation, ...request),
-    noteTopicRestore: async (world, where, result) => {
-      const target = { invocation, world, chosen: chooseStoreByLocation(invocation, where) }
-      return (await import('./resets.ts')).noteTopicRestore(target, result)
-    },
+    noteTopicRestore: (world, where, result) =>
+      noteTopicRestore({ invocation, world, chosen: chooseStoreByLocation(invocation, where) }, result),
     saveBackupSchemas: async (world, backup) => {
       const { extractBackupSchemas } = await import('../wiring/backup-schemas.ts')
       return readSchemasFlag(await extractBackupSchemas(invocation, world, backup), terminal)

@@ -15,6 +15,7 @@ import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
 import type { OperationPorts } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
+import { resume as resumeRun } from '../../../operations/resume.ts'
 import { needsRunningServers } from '../../../operations/waiting-restore.ts'
 import {
   type DiagnosedState,
@@ -160,7 +161,7 @@ const runRecovery = async (
     onEvent: (event: RunEvent) => void (event.type === 'step.progress' || events.push(event)),
   }
   if (resume !== null && !options.dryRun) {
-    const { exit } = await (await import('../../../operations/resume.ts')).resume({ ...request, run: resume }, ports)
+    const { exit } = await resumeRun({ ...request, run: resume }, ports)
     return { exit, events }
   }
 

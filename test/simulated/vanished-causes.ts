@@ -186,6 +186,24 @@ const openLostLeader = async (lose: (simulation: Simulation) => unknown): Promis
   })
 }
 
+/** Kafka has erased the eligible leader replicas of a partition, and one of its two brokers has lost its folder. */
+const openErasedReplicas = async (): Promise<CurableIncident> => {
+  const topics = [{ name: 'orders', partitions: 1, assignments: [[2, 3]], configs: { 'min.insync.replicas': '1' } }]
+  const simulation = openSimulation({ mode: 'kraft', topics })
+  const [disasters, orders] = [getDisasters(simulation), { topic: 'orders', partition: 0 }]
+  await writeOrders(simulation, 0, 10)
+  for (const name of ['kafka2', 'kafka3']) {
+    disasters.cutPower([name])
+    await simulation.clock.sleep(seconds(15))
+  }
+  await simulation.write.kafka.alterConfigs({ type: 'broker', name: '' }, { 'min.insync.replicas': '1' }, NO_ABORT)
+  disasters.damageFolder('kafka3', orders, 'missing')
+  const colleague = simulation.beside()
+  return toIncident(simulation, { scenario: multiBrokerRunbook }, () =>
+    colleague.write.kafka.electLeaders('unclean', [orders], NO_ABORT),
+  )
+}
+
 /** After a power cut, each broker has the longest log of another partition, and one of them waits for its quorum. */
 const openUnevenLogs = async (): Promise<CurableIncident> => {
   const topics = [{ name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }]
@@ -319,6 +337,12 @@ const BROKER_CAUSES: readonly VanishingCause[] = [
         state.disks.delete(1)
         getSimNode(state, 'kafka1').disk = 'blank'
       }),
+  },
+  {
+    name: 'a colleague elects a leader after Kafka has erased the eligible ones',
+    steps: ['elect-by-logs-with-loss'],
+    unverified: 'the run has seen the folder without its records',
+    open: openErasedReplicas,
   },
   {
     name: 'an operator starts',

@@ -73,7 +73,8 @@ const FACTS: Readonly<Record<keyof typeof warnings, ((cluster: SimCluster) => bo
   // The simulation has no operator whose volumes outlive their cluster.
   KEEP_VOLUMES: null,
   NO_NEW_TOPICS: ({ brokers }) => !brokers.some(hasData),
-  NO_RECREATED_TOPICS: ({ brokers }) => brokers.some(hasData),
+  // No fault of the simulation makes brokers join a quorum that lacks their topics.
+  NO_RECREATED_TOPICS: null,
   KEEP_REGISTRY_RUNNING: (cluster) =>
     cluster.nodesWithRole('schema-registry').some(isNodeUp) &&
     !(isWritable(cluster, findSchemas(cluster)) && listOffline(cluster).length === 0),

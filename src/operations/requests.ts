@@ -13,7 +13,7 @@ export interface RunRequest {
   readonly dryRun?: boolean | undefined
   /** The id of a run whose lock this run may take. */
   readonly takeOver?: string | undefined
-  /** Also receives the events of the run. */
+  /** A listener for the events of the run, in addition to its session. */
   readonly onEvent?: EventSink
 }
 

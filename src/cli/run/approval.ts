@@ -60,7 +60,7 @@ export type ApprovalInvocation = Invocation<ApprovalOptions>
 
 /** The flags that approve, with the terminal at which they were typed. */
 export type Approving = Pick<ApprovalInvocation, 'argv' | 'terminal' | 'options'>
-/** The same without `--allow`, which has another meaning in a drill. */
+/** An invocation with the approval flags except `--allow`, which has another meaning in a drill. */
 export type SessionInvocation = Pick<Invocation<Omit<ApprovalOptions, 'allow'>>, 'argv' | 'terminal' | 'options'>
 
 /** Reads the approvals that flags give. Throws a usage error for an invalid --accept-loss. */

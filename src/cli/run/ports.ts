@@ -71,7 +71,7 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
   }
 }
 
-/** Also checks the flags that approve, so that a typing error in them fails before kdr reads a cluster. */
+/** Opens the ports. It checks the flags that approve first, so that a typing error fails before kdr reads a cluster. */
 export const openOperationPorts = async (
   invocation: Invocation,
   settings: SessionSettings = {},

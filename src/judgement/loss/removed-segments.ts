@@ -74,7 +74,7 @@ export const listLogBeginnings = (dirs: readonly LogDirFiles[]): readonly LogBeg
 /** A replica that may lack old records. */
 export interface LateReplica extends TopicPartition {
   readonly broker: number
-  /** Its log start offset. */
+  /** The log start offset. */
   readonly start: number
   /** Whether its disk has the trace of a removal. */
   readonly hasTrace: boolean

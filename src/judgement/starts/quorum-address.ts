@@ -15,7 +15,7 @@ const BOOTSTRAP_KEY = 'controller.quorum.bootstrap.servers'
 interface QuorumSetting {
   /** The setting as an operator finds it in the node's file. */
   readonly text: string
-  /** Its entries, sorted, because their order does not matter. */
+  /** The entries of the setting, sorted, because their order does not matter. */
   readonly entries: readonly string[]
 }
 

@@ -254,7 +254,7 @@ const chooseRebuildSource = async (
   return { fromBackup: plan?.keptVolumes === undefined ? 'new' : 'kept' }
 }
 
-/** Also prints a note, because the run may stop applications before it asks about the deployment. */
+/** Finds a move and prints a note on it, because the run may stop applications before it asks about the deployment. */
 const findMove = async (
   ports: OperationPorts,
   world: World,

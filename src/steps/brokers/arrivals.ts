@@ -27,7 +27,7 @@ const explainFailedStart = (now: Survey, { broker, member }: FailedBroker, progr
 }
 
 export interface BrokerArrivals extends ArrivalWatch {
-  /** Those among the failed brokers that only took too long, and so may still arrive at any moment. */
+  /** Lists the failed brokers that only took too long, and so may still arrive at any moment. */
   readonly listOverdue: () => readonly number[]
 }
 

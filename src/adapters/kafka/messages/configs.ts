@@ -104,7 +104,7 @@ const defineDescribeConfigs = <T>(readSettings: (reader: WireReader, type: numbe
 /** Effective values of `keys` for each resource. */
 export const DescribeConfigs = defineDescribeConfigs((reader) => ({ values: readConfigEntries(reader, () => true) }))
 
-/** Also lists the keys that are the same on every node, because the topic or a dynamic default sets them. */
+/** Effective values of a topic, and the keys that are the same on every node: the topic's own, and dynamic defaults. */
 export const DescribeTopicPolicies = defineDescribeConfigs((reader) => {
   const shared: string[] = []
   const noteSource = (key: string, source: number): void => {

@@ -2,12 +2,14 @@
 // run time. The users' passwords come from kdr's configuration: Kafka does not reveal them, so no backup has them.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { listBackedUpSettings } from '../../backup/read/backup-inventory.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { unique } from '../../collections.ts'
 import type { Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
+import { toScramUserKey } from '../../model/contents.ts'
+import { describeBrokerSetting } from '../../model/inventory/describe.ts'
 import { type Known, valueOrSafeChoice } from '../../model/known.ts'
 import { onRefusal } from '../../model/missed-answers.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -127,37 +129,6 @@ export const listUnrestoredUsers = (
   return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))
 }
 
-/**
- * Matches the broker settings that are not restored. Listeners come from the new deployment. Throttles belong to an old
- * reassignment, and cordoned log directories to an old disk.
- */
-const SKIPPED_SETTING_PATTERNS: readonly RegExp[] = [
-  /^(?:advertised\.)?listeners$/,
-  /^listener\.security\.protocol\.map$/,
-  /throttled\.rate$/,
-  /^cordoned\.log\.dirs$/,
-  /^replica\.alter\.log\.dirs\.io\.max/,
-]
-
-/**
- * Lists the backup's broker settings to restore. A `broker` of null means all brokers, and a `value` of null is a
- * secret that Kafka did not reveal. `name` is the setting's key in a survey.
- */
-const listBackedUpSettings = ({ brokerSettings }: BackupMetadata) =>
-  (brokerSettings ?? [])
-    .flatMap(({ broker, configs }) =>
-      Object.entries(configs).map(([key, value]) => ({
-        broker,
-        key,
-        value,
-        name: toBrokerSettingKey(broker, key, value),
-      })),
-    )
-    .filter(({ key }) => !SKIPPED_SETTING_PATTERNS.some((pattern) => pattern.test(key)))
-
-const describeSetting = (key: string, broker: number | null): string =>
-  `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
-
 export const restoreBrokerSettings = (restore: RestoreContext): Step => {
   /** The settings that Kafka has refused in this process. kdr still sets the others. */
   const refused = new Map<string, string>()
@@ -193,7 +164,7 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       for (const { broker, key, value, name } of settings) {
         if (value === null || !selected.has(name)) continue
         const onRefused = onRefusal(signal, (error) =>
-          refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`),
+          refused.set(name, `${describeBrokerSetting(key, broker)}: ${errorMessage(error)}`),
         )
         await world.change.kafka
           .alterConfigs({ type: 'broker', name: String(broker ?? '') }, { [key]: value }, signal)
@@ -225,7 +196,7 @@ export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): read
   return listBackedUpSettings(saved)
     .filter(({ name }) => !existing.known || !existing.value.has(name))
     .map(({ key, broker, value }) => ({
-      what: describeSetting(key, broker),
+      what: describeBrokerSetting(key, broker),
       why: value === null ? 'Kafka does not reveal secrets: set this one again' : whyMissing,
     }))
 }

@@ -4,10 +4,11 @@ import type { Step, StepResolution } from '../../engine/step.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { chooseLeaderByLogs, type LeaderByLogs } from '../../judgement/plans/leader-by-logs.ts'
 import { areAllReplicasRunning } from '../../judgement/plans/unclean-election.ts'
+import { findUnread } from '../../judgement/unread-facts.ts'
 import { kdr } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -43,6 +44,16 @@ const compareLogs = async (world: ReadWorld, disks: ReplicaDisks, partitions: re
   }
 }
 
+/** A partition without a leader may be left out only for a broker that is known not to run. */
+const findUnreadRegistration = (now: Survey, partitions: readonly TopicPartition[]) =>
+  findUnread(
+    'which brokers are registered',
+    partitions
+      .flatMap((at) => findPartitionRow(now, at) ?? [])
+      .filter(({ leader }) => leader < 0)
+      .flatMap(({ replicas }) => replicas.map((id) => findBrokerById(now, id)?.registered)),
+  )
+
 const resolveElections = async (
   world: ReadWorld,
   disks: ReplicaDisks,
@@ -53,7 +64,8 @@ const resolveElections = async (
   if (!hasFacts(now, 'partitions', 'brokers')) return explainUnread(now, 'partitions', 'brokers')
   const elections = all.filter(({ lost }) => (lost !== 0) === losesRecords)
   if (elections.length > 0) return { target: { elections } }
-  if (unread.length === 0) return { nothing: 'no partition needs this election' }
+  if (unread.length === 0)
+    return findUnreadRegistration(now, partitions) ?? { nothing: 'no partition needs this election' }
   if (isProjected(now)) return { nothing: 'kdr compares the logs once the brokers answer' }
   const names = joinTruncatedBy(unread, formatPartition)
   return { unknown: `some broker does not report its log of ${names}`, hint: kdr('diagnose') }

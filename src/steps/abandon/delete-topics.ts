@@ -1,6 +1,6 @@
 // The tasks of `kdr runs abandon --topics delete`:
 // 1. `saveTopics` saves the topics whose records may be nowhere else.
-// 2. `deleteTopics` deletes the topics that the restore has created and not opened.
+// 2. `deleteTopics` deletes the restore's own topics, unless it has opened them.
 // 3. `requireTopicsDeleted` stops the run if the operator has not confirmed that the producers are stopped.
 //
 // No task relies on the result of an earlier one. Each reads the cluster and the store, so a resume may begin anywhere.
@@ -30,7 +30,15 @@ import {
   resolveDeletableTopics,
   STORE_READ_TIMEOUT_MS,
 } from './copies.ts'
-import { type AbandonedRestore, explainUnfenced, findRestoredTopics, listTopicNames, TOPIC_ASPECTS } from './restore.ts'
+import {
+  type AbandonedRestore,
+  explainUnfenced,
+  findRestoredTopics,
+  listTopicNames,
+  REASONS_TO_STAY,
+  type RestoredTopic,
+  TOPIC_ASPECTS,
+} from './restore.ts'
 
 interface Deletion {
   readonly topics: readonly DeletableTopic[]
@@ -166,8 +174,13 @@ const describeDeletion = (
   ])
 }
 
+const describeStayingTopics = (topics: readonly RestoredTopic[]): readonly string[] =>
+  [...groupBy(topics, ({ stays }) => stays)].flatMap(([reason, same]) =>
+    reason === null ? [] : `these topics stay, because ${REASONS_TO_STAY[reason]}: ${formatNames(same)}`,
+  )
+
 const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producersStopped: boolean): Step =>
-  perform<Deletion, number>({
+  perform<Deletion & { readonly staying: readonly string[] }, number>({
     id: 'abandon-delete-topics',
     title: 'Delete the topics of the unfinished restore',
     brief: true,
@@ -183,12 +196,15 @@ const deleteTopics = (restore: AbandonedRestore, sources: CopySources, producers
     resolve: async (world) => {
       const found = await resolveDeletableTopics(world, restore, sources)
       if (!('target' in found)) return found
-      const now = await world.survey([])
-      return { target: { topics: found.target.map((each) => assumeSaved(now, each)) } }
+      const now = await world.survey(TOPIC_ASPECTS)
+      const all = findRestoredTopics(restore, now)
+      if (!('target' in all)) return all
+      const topics = found.target.map((each) => assumeSaved(now, each))
+      return { target: { topics, staying: describeStayingTopics(all.target.present) } }
     },
-    preview: ({ topics }, commands) => ({
+    preview: ({ topics, staying }, commands) => ({
       sentence: `delete ${plural(topics.length, 'topic')}: ${formatNames(topics)}`,
-      changes: describeDeletion(restore, topics),
+      changes: [...describeDeletion(restore, topics), ...staying],
       commands: topics.slice(0, 5).map(({ topic }) => commands.kafka('kafka-topics', ['--delete', '--topic', topic])),
     }),
     act: async (world, { topics }, signal) => {

@@ -76,12 +76,22 @@ const readFence = (lines: readonly JournalLine[]): AbandonedRestore['fence'] => 
 
 const isUnfinished = ({ state }: RunTopic): boolean => state !== 'planned' && state !== 'open'
 
+/**
+ * Whether the topic counts as the run's own: the run has created it, or has taken it over without records and fenced it.
+ * A running client makes Kafka create such a topic, before the run has made its plan or after that.
+ */
+const isOwnTopic = ({ plan }: RestoreRun, { name, origin }: RunTopic, isFenced: boolean): boolean => {
+  const wasMissing = plan !== null && indexTopicPlans(plan).get(name)?.was === 'missing'
+  return origin === 'created' || (isFenced && (origin === 'empty' || wasMissing))
+}
+
 /** Finds the topics that the restore shares with other unfinished ones. */
 const findSharedTopics = (
   restore: RestoreRun,
   fence: FenceNames,
   all: readonly RestoreRun[],
   listChoices: (run: string) => readonly TopicChoice[],
+  fencedRuns: ReadonlySet<string>,
 ): Pick<AbandonedRestore, 'unfinishedElsewhere' | 'predecessors'> => {
   const names = new Set([...fence.topics, ...restore.topics.keys(), ...restore.takenOver.keys()])
   const [unfinishedElsewhere, predecessors] = [new Set<string>(), [] as Predecessor[]]
@@ -93,7 +103,7 @@ const findSharedTopics = (
     const isEarlier = ({ name }: RunTopic) => changedAt < restore.changedAt && !restore.takenOver.has(name)
     if (topics.some(isEarlier)) predecessors.push({ run, choices, topics: topics.filter(isEarlier) })
     for (const topic of topics) {
-      const isDeleted = choices.includes('delete') && topic.origin === 'created'
+      const isDeleted = choices.includes('delete') && isOwnTopic(other, topic, fencedRuns.has(run))
       if (!isEarlier(topic) && !isDeleted) unfinishedElsewhere.add(topic.name)
     }
   }
@@ -116,6 +126,9 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
   const finished = abandons.flatMap((each) => readAbandonAttempt(each) ?? []).filter(({ isFinished }) => isFinished)
   const listChoices = (run: string) => compact(finished.map(({ options }) => options.run === run && options.topics))
   const fence = readFence(lines)
+  const fencedRuns = new Set(
+    others.flatMap((each) => (each[0]?.type === 'run.started' && readFence(each).obstacle === null ? each[0].run : [])),
+  )
   const kept = abandons.flatMap((each) =>
     listTargets<Record<'topics' | 'ids', readonly string[]>>(each, 'step.intent', KEEP_TOPICS_ID).flatMap(
       ({ topics = [], ids = [] }) => (readAbandonAttempt(each)?.options.run === id ? topics : ids),
@@ -132,7 +145,7 @@ export const readAbandonedRestore = ({ id, lines, mayLackLines, readRuns }: Aban
     mayLackLines,
     startedAt: parseInstant(lines[0]?.at ?? ''),
     fence,
-    ...findSharedTopics(restore, fence, all, listChoices),
+    ...findSharedTopics(restore, fence, all, listChoices, fencedRuns),
     replaced: new Set(replacements.flatMap(({ topics = [] }) => topics)),
     breached: new Set(replacements.flatMap(({ unfenced = [] }) => unfenced)),
     kept: new Set(kept),
@@ -199,14 +212,14 @@ const findReasonToStay = (
   journalled: RunTopic,
   live: LiveTopic,
 ): RestoredTopic['stays'] => {
-  const { name, state, origin } = journalled
+  const { name, state } = journalled
   if (state === 'planned') return 'untouched'
   const match = matchRunTopic(journalled, { id: live.shape.id, hasLoadMarker: isInLoadMode(live) })
   if (match === 'other') return live.shape.id === journalled.formerId ? 'untouched' : 'other'
   if (state === 'open' || restore.kept.has(name) || restore.kept.has(live.shape.id ?? name)) return 'opened'
   if (restore.mayLackLines && !isInLoadMode(live) && !describeFenceAcls(restore.fence, now, name).isFenced)
     return 'maybe-opened'
-  if (origin !== 'created') return 'not-created'
+  if (!isOwnTopic(restore, journalled, explainUnfenced(restore, now, name) === null)) return 'not-created'
   if (match === 'unknown') return 'unproven'
   const isUsed = refuseRegistryTopic(now, name, '') !== null && explainUnfenced(restore, now, name) !== null
   return isUsed ? 'registry' : null

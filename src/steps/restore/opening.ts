@@ -207,7 +207,8 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
         ]).join('; '),
         action: compact([
           `Stop the producers of ${topics.length === 1 ? 'this topic' : 'these topics'}${readers.length === 0 ? '' : ', and these consumers'}. ` +
-            'By resuming, you confirm that they are stopped. kdr then puts the new records after the old ones',
+            'By resuming, you confirm that they are stopped. ' +
+            'kdr then restores the old records, and appends those that it knows to come from clients',
           closedConnect?.action,
         ]).join('. '),
       }

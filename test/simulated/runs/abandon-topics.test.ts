@@ -166,13 +166,29 @@ describe('--topics delete', () => {
     expect(toDo).toContain('the journal is incomplete')
   })
 
+  it.each([
+    ['check-target', true, []],
+    ['create-topics', true, []],
+    ['check-target', false, ['orders']],
+  ])('deletes a topic that was there, empty, at %s only behind a fence (%s)', async (step, isFenced, left) => {
+    const loss = await openLoss(isFenced)
+    const orders = { name: 'orders', partitions: 3, replicationFactor: 3, configs: {} }
+    const client = onceAt(step, () => loss.simulation.write.restore.createTopics([orders], NO_ABORT))
+    const run = await killRebuild(loss, LOADED, { client })
+    const { exit, why } = await abandon(loss, run, CONFIRMED)
+    expect([exit, listTopics(loss)], why).toEqual(['ok', left])
+    expect((await loss.run()).exit).toBe('ok')
+    await loss.expectAllRecords()
+  })
+
   it('leaves the topics that a client has created, before the restore or since', async () => {
     const loss = await openLoss(false)
     const run = await killRebuild(loss, LOADED, { client: onceAt('check-target', () => loss.write('orders')) })
     await loss.simulation.write.restore.deleteTopics(['people'], NO_ABORT)
     await loss.write('people')
-    const { why } = await abandon(loss, run, CONFIRMED)
+    const { why, questions } = await abandon(loss, run, CONFIRMED)
     expect(listTopics(loss), why).toEqual(['orders', 'people'])
+    expect(questions.join()).toMatch(/these topics stay, because .*: orders\n.*created again since the restore: people/)
     const rebuilt = await loss.run({ approver: createDrillApprover(true) })
     expect(rebuilt.exit, rebuilt.why).toBe('ok')
     await loss.expectAllRecords()

@@ -120,7 +120,12 @@ export const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topi
   return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))
 }
 
-type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix' | 'excludeTopics'>
+type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix' | 'excludeTopics'> &
+  Partial<Pick<RestoreOptions, 'what'>>
+
+/** Whether the operator asks for the ACLs and quotas alone, with `metadata --exclude-topic '*'`. */
+export const restoresNoTopic = ({ what, topics, topicPrefix, excludeTopics = [] }: RestoreTopicOptions): boolean =>
+  what === 'metadata' && excludeTopics.includes('*') && topics.length === 0 && topicPrefix === null
 
 const toTargetName = ({ topicPrefix }: RestoreTopicOptions, name: string): string => `${topicPrefix ?? ''}${name}`
 
@@ -150,6 +155,7 @@ export const selectTopicsToRestore = (
   topics: readonly TopicBackup[],
   options: RestoreTopicOptions,
 ): RestoreTopicSelection => {
+  if (restoresNoTopic(options)) return { topics: [], deferred: [], notRestored: [], unmatchedGlobs: [] }
   const { topics: globs, excludeTopics = [] } = options
   const isRequested = createTopicMatcher(options)
   const chosen = topics.filter(({ name }) => isRequested(name))

@@ -105,6 +105,10 @@ export const toAclKey = ({
 }: AclBinding): string =>
   JSON.stringify([resourceType, resourceName, patternType, principal, host, operation, permission])
 
+export const describeAcl = (acl: AclBinding): string =>
+  `${acl.permission} ${acl.principal} ${acl.operation} on ${acl.resourceType} ${acl.resourceName}` +
+  `${acl.patternType === 'PREFIXED' ? '*' : ''}${acl.host === '*' ? '' : ` from ${acl.host}`}`
+
 export const parseAclKey = (key: string): AclBinding => {
   const [resourceType, resourceName, patternType, principal, host, operation, permission] = JSON.parse(key)
   return { resourceType, resourceName, patternType, principal, host, operation, permission }

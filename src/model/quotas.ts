@@ -44,6 +44,17 @@ const parseQuotaKey = (text: string): ClientQuota => {
   return { entity: entity.map(([type, name]) => ({ type, name })), values: { [limit]: value } }
 }
 
+/** Describes each new quota with the value that it replaces. Both are given as keys; `present` is null if unread. */
+export const describeQuotaChanges = (present: ReadonlySet<string> | null, added: readonly string[]): string[] => {
+  const toEntry = (key: string) => {
+    const quota = parseQuotaKey(key)
+    return [describeQuota(quota), Object.values(quota.values).join()] as const
+  }
+  const values = present && new Map(Array.from(present, toEntry))
+  const describeOld = (name: string) => (values === null ? 'an unread value' : (values.get(name) ?? 'none'))
+  return added.map(toEntry).map(([name, value]) => `${name} from ${describeOld(name)} to ${value}`)
+}
+
 /** kdr does not know from which address the brokers see it come, so every quota of an address may apply. */
 const mayApplyToKdr = ({ entity }: Pick<ClientQuota, 'entity'>, principal: string | null): boolean =>
   entity.every(({ type, name }) => {

@@ -12,6 +12,7 @@ import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import { refuseSupersededRun } from '../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
+import { restoresNoTopic } from '../backup/topic-selection.ts'
 import { omitUndefined } from '../collections.ts'
 import { arrangeTasks, defineNumberedSteps, toOutline } from '../engine/outline.ts'
 import type { Runbook } from '../engine/step.ts'
@@ -27,6 +28,7 @@ import { noteTopicIds } from '../steps/restore/earlier-restores.ts'
 import { compareFeatureLevels } from '../steps/restore/features.ts'
 import { liftLeftoverFence } from '../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
+import { restoreLiveSettings, verifyAclsAndQuotas } from '../steps/restore/metadata-only.ts'
 import { noteFinishedRestore } from '../steps/restore/note-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
@@ -177,7 +179,7 @@ const wireRestore = (
     loadRecords: [preserveOffsets(main), loadRecords(main)],
     compareRecords: compareRestoredRecords(main),
 
-    restoreTopicSettings: restoreTopicConfigs(main),
+    restoreTopicSettings: restoresData(restore) ? restoreTopicConfigs(main) : restoreLiveSettings(restore),
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
     restoreOwnQuotas: quotas.afterLoad,
     handBackToOperator: manageTopics(restore),
@@ -186,7 +188,7 @@ const wireRestore = (
       compareFeatureLevels(restore),
       noteDeferredTopics(restore),
       waitForOperators(restore),
-      verifyRestoredTopics(restore),
+      restoresNoTopic(options) ? verifyAclsAndQuotas(restore) : verifyRestoredTopics(restore),
     ],
     checkSchemas: options.ignoresSchemas ? [] : [...restoreSchemas(restore), checkSchemasOfRestore(restore)],
     openTopics: [

@@ -157,7 +157,7 @@ const chooseTreatment = (next: NewRestore, owner: TopicOwner, live: JudgedTopic,
 
   if (!hasRecords || (live.isSource && (isOpen || isKept(restore)))) return 'usual'
   if (!differs) return next.isRebuild && isOpen && live.content !== 'whole' ? 'in-use' : 'usual'
-  if (next.options.existing === 'recreate')
+  if (next.options.existing === 'recreate' && next.options.what !== 'metadata')
     return isOpen && (restore.isFinished || !live.losesOffsets) ? 'usual' : 'replace'
   const mayBeOpen = isOpen || (restore.mayLackLines && !live.hasLoadMarker)
   if (!mayBeOpen && next.isRebuild && isDiscarded(restore)) return 'save-and-replace'
@@ -200,7 +200,8 @@ export const judgeEarlierLoads = (
   const isRecreated = ({ name, role, content }: JudgedTopic): boolean =>
     replaced.has(name) ||
     (!next.isRebuild && next.options.existing === 'recreate' && role === 'selected' && content === 'unexpected')
-  const unknownOrigin = owners.flatMap(({ live, owner }) =>
+  // A restore of the metadata deletes no records, so their origin does not matter.
+  const unknownOrigin = (next.options.what === 'metadata' ? [] : owners).flatMap(({ live, owner }) =>
     toSave.has(live.name) ||
     // Clients may have written to a topic that an abandon has kept or spared.
     (isRecreated(live) && (isAbandonedLoad(owner) || isOfUnknownOrigin(restores, live))) ||

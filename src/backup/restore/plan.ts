@@ -33,6 +33,7 @@ import {
   describeRetention,
   type ExpiringRecords,
   findExpiringRecords,
+  pickPortableConfigs,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {
@@ -196,6 +197,8 @@ const countDeletedRecords = (checkpoint: RestoreCheckpoint | null): number =>
 const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
   const existing = input.contents.topics.get(selected.name) ?? null
   if (existing === null) return { selected, existing, was: 'missing', because: null }
+  // A restore that loads no records judges none, and so has no reason to replace a topic.
+  if (input.options.what === 'metadata') return { selected, existing, was: 'there', because: null }
 
   const replace = (because: string): TopicComparison => ({ selected, existing, was: 'replace', because })
   if (input.loadedOtherwise?.has(selected.name)) return replace('a restore with other choices has loaded it')
@@ -206,12 +209,11 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
     )
 
   const facts = input.partitions.get(selected.source.name) ?? []
-  const withData = input.options.what !== 'metadata'
-  const purged = withData ? facts.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
+  const purged = facts.find(({ checkpoint }) => checkpoint?.state === 'purged')
   if (purged !== undefined) return replace(`partition ${purged.stored.partition} ${PURGED_REASON}`)
 
   // Find a partition in which Kafka has deleted records of an earlier restore.
-  const trimmed = withData ? facts.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
+  const trimmed = facts.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0)
   if (trimmed !== undefined && input.options.existing === 'recreate')
     return replace(
       `partition ${trimmed.stored.partition} has lost ${plural(countDeletedRecords(trimmed.checkpoint), 'record')} ` +
@@ -543,6 +545,36 @@ const computePartitionCost = (
   }
 }
 
+/**
+ * Adjusts the plan of an existing topic that gets only its settings. Its partitions stay, and `load` names the settings
+ * that kdr removes unless the backup has them.
+ */
+const planSettingsOnly = (
+  { ids }: RestorePlanInput,
+  { selected: { name, source }, existing }: TopicComparison,
+  plan: TopicRestorePlan,
+): TopicRestorePlan => {
+  if (existing?.overrides.known !== true) return plan
+  const partitions = existing.partitions.length
+  // Settings that the backup could not read are no reason to remove the present ones.
+  const { configs } = source
+  if (configs === null) return { ...plan, partitions, load: {}, final: {} }
+  // Another topic of this name may have got further settings on purpose, for a new cluster.
+  const added = ids.get(name) === source.id ? pickPortableConfigs(existing.overrides.value) : {}
+  const removable = Object.entries({ ...added, ...plan.load }).filter(([key]) => !(key in configs))
+  return { ...plan, partitions, load: Object.fromEntries(removable) }
+}
+
+const listOtherPartitionCounts = (comparisons: readonly TopicComparison[]): readonly NotRestoredItem[] =>
+  comparisons.flatMap(({ selected: { name, source }, existing, was }) =>
+    existing === null || was !== 'there' || existing.partitions.length === source.partitions
+      ? []
+      : {
+          what: `topic ${name}: ${plural(source.partitions, 'partition')}`,
+          why: `it exists with ${existing.partitions.length}, and kdr leaves that as it is`,
+        },
+  )
+
 const NO_COSTS = { forecast: null, diskWarning: null, notes: [] }
 
 const describeShortenedPartitions = (count: number): string =>
@@ -594,8 +626,12 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   if (refused !== null) return refused
 
   const notRestored: NotRestoredItem[] = []
-  const topics = comparisons.map((each) => planTopic(input, each, notRestored))
   const withData = input.options.what !== 'metadata'
+  const topics = comparisons.map((each) => {
+    const plan = planTopic(input, each, notRestored)
+    return withData ? plan : planSettingsOnly(input, each, plan)
+  })
+  const otherCounts = listOtherPartitionCounts(comparisons)
   const factsOf = ({ topic }: TopicRestorePlan) => input.partitions.get(topic) ?? []
   const loaded = withData ? topics : []
   const partitionFacts = loaded.flatMap(factsOf)
@@ -622,11 +658,12 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       beyond: input.keepOld ? expiring : [],
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
-      notRestored: [...notRestored, ...deletedSinceRestore, ...shortened],
+      notRestored: [...notRestored, ...otherCounts, ...deletedSinceRestore, ...shortened],
       notes: compact([
         ...space.notes,
         describeUnsavedRecords(topics.filter(({ target }) => !input.savedFirst?.has(target))),
         ...formatExpiryNotes(input, topics, expiring),
+        ...otherCounts.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
         ...deletedSinceRestore.map(({ what, why }) => advise`${what}: ${why}`),
         shortened.length > 0 && describeShortenedPartitions(shortened.length),
         movedCount !== 0 && describeMovedRecords(movedCount),

@@ -39,6 +39,11 @@ const PORTABLE_CONFIGS: ReadonlySet<string> = new Set([
   'unclean.leader.election.enable',
 ])
 
+export const pickPortableConfigs = (overrides: ReadonlyMap<string, string | null>): TopicConfigValues =>
+  Object.fromEntries(
+    [...overrides].flatMap(([key, value]) => (value !== null && PORTABLE_CONFIGS.has(key) ? [[key, value]] : [])),
+  )
+
 const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
   'message.format.version': 'Kafka 4 has no such setting, and Kafka 3 ignores it',
   'message.downconversion.enable': 'Kafka 4 has no such setting',

@@ -356,6 +356,10 @@ export const listLoadOnlyConfigs = ({ load }: Pick<TopicRestorePlan, 'load'>): r
   'follower.replication.throttled.replicas',
 ]
 
+/** Returns the settings that this restore removes. Without a load, the throttle of a running reassignment stays. */
+export const listRemovedConfigs = (restore: RestoreContext, plan: TopicRestorePlan): readonly string[] =>
+  restoresData(restore) ? listLoadOnlyConfigs(plan) : Object.keys(plan.load)
+
 export const TOPICS_UNREADABLE = 'the topics of the cluster could not be read'
 
 // The pure functions below read the progress of each partition from a survey: whether it begins at the right offset,

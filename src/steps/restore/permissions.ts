@@ -31,7 +31,9 @@ import {
   type AclBinding,
   type ClientAccess,
   type ClientQuota,
+  describeAcl,
   findBrokerDefaults,
+  parseAclKey,
   toAclKey,
   toQuotaKeys,
 } from '../../model/contents.ts'
@@ -47,7 +49,7 @@ import {
   findTargetExtent,
   findTopicOverrides,
   getAccessPart,
-  listLoadOnlyConfigs,
+  listRemovedConfigs,
   needsReplacement,
   protectStep,
   type RestoreContext,
@@ -65,7 +67,10 @@ export interface MissingNamesTarget {
   readonly names: readonly string[]
 }
 
-type CreateMissingSpec<T> = Pick<WriteStepSpec<T>, 'id' | 'title' | 'why' | 'resolve' | 'preview' | 'act'> & {
+type CreateMissingSpec<T> = Pick<
+  WriteStepSpec<T>,
+  'id' | 'title' | 'why' | 'resolve' | 'preview' | 'warnings' | 'act'
+> & {
   readonly protection?: WriteProtection | undefined
   readonly done: (existing: Known<ReadonlySet<string>>, target: T) => StepProgress
 }
@@ -137,12 +142,24 @@ export type DesiredStateReader<T> = (world: ReadWorld, signal?: AbortSignal) => 
 const listDesired = <T>(itemsOrReason: readonly T[] | string): readonly T[] =>
   typeof itemsOrReason === 'string' ? [] : itemsOrReason
 
+const MAX_LISTED_ACLS = 50
+
+/** On a cluster in use, a missing ACL may have been removed on purpose, so the question names it. */
+const listNewAcls = (_: Survey, { names }: MissingNamesTarget): readonly string[] =>
+  compact([
+    ...names.slice(0, MAX_LISTED_ACLS).map((key) => describeAcl(parseAclKey(key))),
+    names.length > MAX_LISTED_ACLS && `and ${plural(names.length - MAX_LISTED_ACLS, 'more ACL')}`,
+  ])
+
 export const restoreAcls = (restore: RestoreContext): Step =>
-  createMissingAcls(async (world, signal) => {
-    if (!restoresMetadata(restore)) return 'only data is restored'
-    const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
-    return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
-  }, restore.protection)
+  createMissingAcls(
+    async (world, signal) => {
+      if (!restoresMetadata(restore)) return 'only data is restored'
+      const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
+      return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
+    },
+    { protection: restore.protection, ...(!restoresData(restore) && { warnings: listNewAcls }) },
+  )
 
 /** Predicts which of this access a user operator will remove. Returns null without such an operator or any access. */
 export const forecastAccess = async (
@@ -157,16 +174,19 @@ export const forecastAccess = async (
  * Returns the keys of the ACLs and quotas that a Kubernetes user operator will remove. kdr does not wait for these to
  * appear, because they may be gone before it checks. The final report names them.
  */
-const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAccess>): Promise<Set<string>> => {
+export const listRemovedKeys = async (world: ReadWorld, access: Partial<ClientAccess>): Promise<Set<string>> => {
   const removed = (await forecastAccess(world, access).catch(() => null))?.removed ?? []
   return new Set(removed.flatMap(({ acls, quotas }) => [...acls.map(toAclKey), ...quotas.flatMap(toQuotaKeys)]))
 }
 
-export const createMissingAcls = (read: DesiredStateReader<AclBinding>, protection?: WriteProtection): Step => {
+export const createMissingAcls = (
+  read: DesiredStateReader<AclBinding>,
+  spec: Pick<CreateMissingSpec<MissingNamesTarget>, 'protection' | 'warnings'> = {},
+): Step => {
   let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
-    protection,
+    ...spec,
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
     resolve: async (world) => {
@@ -222,7 +242,7 @@ export const QUOTAS_STEP_ID = 'restore-quotas'
 
 export const createMissingQuotas = (
   read: DesiredStateReader<ClientQuota>,
-  spec: Partial<Pick<CreateMissingSpec<unknown>, 'id' | 'title' | 'protection'>> = {},
+  spec: Partial<Pick<CreateMissingSpec<MissingNamesTarget>, 'id' | 'title' | 'protection' | 'warnings'>> = {},
 ): Step => {
   let removedByOperator = new Set<string>()
   return buildCreateMissingStep<MissingNamesTarget>('quotas', {
@@ -303,7 +323,7 @@ const listTopicNeeds = (
       : new Map(Object.entries(getInitialTopicConfigs(restore, topic)))
   const changesSettings =
     settings === null ||
-    needsConfigChange(settings, topic.final, listLoadOnlyConfigs(topic)) ||
+    needsConfigChange(settings, topic.final, listRemovedConfigs(restore, topic)) ||
     (loadsRecords && needsConfigChange(settings, topic.load, []))
   const need = (operation: string): RequiredPermission => ({ resource: 'TOPIC', name: topic.target, operation })
 

@@ -26,7 +26,12 @@ import {
   findRestartsInChain,
   type StoredPartition,
 } from '../../backup/restore/stored-partitions.ts'
-import { getBackupScope, selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import {
+  getBackupScope,
+  restoresNoTopic,
+  selectTopicsToRestore,
+  type TopicToRestore,
+} from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
 import { compact } from '../../collections.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
@@ -219,7 +224,7 @@ const inspectTargetPartition = async (
   { name, source }: TopicToRestore,
   stored: StoredPartition,
 ) => {
-  const { toTime } = options
+  const toTime = restoresData({ options }) ? options.toTime : null
   const timeCut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
   const records = timeCut?.records ?? stored.records
   const preserve =
@@ -227,7 +232,7 @@ const inspectTargetPartition = async (
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
   const expected = { stored, records, preserve }
-  if (existing?.partitions.length !== source.partitions || extent?.known !== true)
+  if (!restoresData({ options }) || existing?.partitions.length !== source.partitions || extent?.known !== true)
     return { ...expected, checkpoint: null }
 
   const isLoading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
@@ -332,13 +337,17 @@ const mapReplicasByPartition = (
   return new Map(rows.map((row) => [formatPartition(row), row.replicas]))
 }
 
-const describeUnreadableTopic = (contents: ClusterContents, selected: readonly TopicToRestore[]): string | null => {
+const describeUnreadableTopic = (
+  contents: ClusterContents,
+  selected: readonly TopicToRestore[],
+  needsOffsets: boolean,
+): string | null => {
   for (const { name } of selected) {
     const existing = contents.topics.get(name)
     if (existing === undefined) continue
     if (!existing.overrides.known) return `the settings of ${name} could not be read: ${existing.overrides.why}`
     const unreadable = existing.partitions.findIndex(({ known }) => !known)
-    if (unreadable >= 0) return `the offsets of partition ${unreadable} of ${name} could not be read`
+    if (needsOffsets && unreadable >= 0) return `the offsets of partition ${unreadable} of ${name} could not be read`
   }
   return null
 }
@@ -419,11 +428,13 @@ export const resolveRestorePlan = async (
       ]).join('; '),
       hint: advise`${asNext(formatShowCommand(options))}; for a deleted topic: ${kdr('recover', 'topic', 'NAME')}`,
     }
+  if (restoresNoTopic(options) && metadata.acls.length + metadata.quotas.length === 0)
+    return { blocked: `--exclude-topic leaves no topic to restore, and ${options.name} has no ACLs or quotas` }
   if (deferred.length > 0 && chosen.length === 0) return { blocked: '--exclude-topic leaves no topic to restore' }
   if (options.topics.length > 0 && chosen.length === 0)
     return { blocked: `only internal topics match ${options.topics.join(', ')}, and kdr does not restore them` }
 
-  const unreadable = describeUnreadableTopic(contents, chosen)
+  const unreadable = describeUnreadableTopic(contents, chosen, restoresData({ options }))
   if (unreadable !== null) return { unknown: unreadable, hint: kdr('diagnose') }
 
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
@@ -472,7 +483,10 @@ export const resolveRestorePlan = async (
   const schemasTopic = getBackupSchemasTopic(metadata)
   const overrides = contents.topics.get(schemasTopic)?.overrides
   const hasSchemasTopic =
-    restoresSchemas({ options }, metadata) && overrides?.known && !hasLoadModeConfigs(overrides.value)
+    restoresData({ options }) &&
+    restoresSchemas({ options }, metadata) &&
+    overrides?.known &&
+    !hasLoadModeConfigs(overrides.value)
   const registryRefusal =
     hasSchemasTopic && getRebuiltContents === null ? refuseRegistryTopic(now, schemasTopic, options.name) : null
   if (registryRefusal !== null && chosen.length === 1) return registryRefusal

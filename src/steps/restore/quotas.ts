@@ -8,7 +8,14 @@ import { act, type Decision, decide, type Step } from '../../engine/step.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientQuota, toQuotaKeys } from '../../model/contents.ts'
 import { mapKnown } from '../../model/known.ts'
-import { buildQuotaArgs, describeQuota, isQuotaAmong, selectPostponedQuotas, splitQuotas } from '../../model/quotas.ts'
+import {
+  buildQuotaArgs,
+  describeQuota,
+  describeQuotaChanges,
+  isQuotaAmong,
+  selectPostponedQuotas,
+  splitQuotas,
+} from '../../model/quotas.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
@@ -139,6 +146,12 @@ export const setPostponedQuotas = (list: () => readonly ClientQuota[]): Step =>
     title: 'Set the quotas that would have slowed down the restore',
   })
 
+/** On a cluster in use, a quota of the backup may replace a newer value, so the question shows both. */
+const listQuotaChanges = (now: Survey, { names }: MissingNamesTarget): readonly string[] => {
+  const live = getAccessPart(now, 'quotas')
+  return describeQuotaChanges(live.known ? live.value : null, names)
+}
+
 export const restoreQuotas = (restore: RestoreContext) => {
   const postponed = planQuotas(restore)
   const listPostponed = () => postponed.valueOrNull()?.quotas ?? []
@@ -153,7 +166,10 @@ export const restoreQuotas = (restore: RestoreContext) => {
   return {
     beforeLoad: [
       postponed.step,
-      createMissingQuotas(readOthers, { protection: restore.protection }),
+      createMissingQuotas(readOthers, {
+        protection: restore.protection,
+        ...(!restoresData(restore) && { warnings: listQuotaChanges }),
+      }),
       liftOwnQuotas(postponed),
     ],
     afterLoad: setPostponedQuotas(listPostponed),

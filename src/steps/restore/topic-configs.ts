@@ -239,7 +239,7 @@ export const restoreTopicConfigs = (restore: RestoreContext): Step =>
     sentence: 'restore the settings',
     change: 'retention, compaction and limits apply as before',
     desired: (plan, now) => computeFinalConfigs(restore, now, plan),
-    removedInPreview: ({ load }) => (restoresData(restore) ? Object.keys(load) : []),
+    removedInPreview: ({ load }) => Object.keys(load),
     removable: listLoadOnlyConfigs,
     skip: () => null,
   })

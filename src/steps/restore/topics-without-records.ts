@@ -6,7 +6,7 @@ import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../../backup/restore/options.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { compact, joinTruncated } from '../../collections.ts'
 import { decide, perform, type Step } from '../../engine/step.ts'
 import { kdr, type Message } from '../../model/advice.ts'
@@ -30,7 +30,7 @@ export const selectTopicsWithoutRecords = (
   { topics, excludedTopics = [] }: BackupMetadata,
   options: RestoreOptions,
 ): readonly TopicToRestore[] => [
-  ...selectTopicsToRestore(excludedTopics, { ...options, excludeTopics: [] }).topics,
+  ...selectTopicsToRestore(restoresNoTopic(options) ? [] : excludedTopics, { ...options, excludeTopics: [] }).topics,
   ...(options.excludeTopics === undefined ? [] : selectTopicsToRestore(topics, options).deferred),
 ]
 

@@ -20,6 +20,7 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
+import { restoresNoTopic } from '../../backup/topic-selection.ts'
 import { compact } from '../../collections.ts'
 import {
   createReceipt,
@@ -56,8 +57,8 @@ import {
   findTopicOverrides,
   formatTargetPartition,
   getStoredPartition,
-  listLoadOnlyConfigs,
   listPartitionsBeforeBaseOffset,
+  listRemovedConfigs,
   omitManagedTopics,
   openChosenChain,
   openStoredPartitions,
@@ -279,7 +280,7 @@ const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly s
     const current = findTopicOverrides(now, plan.target)
     const matches =
       current !== null &&
-      Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan)))
+      Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listRemovedConfigs(restore, plan)))
         .length === 0
     return matches ? [] : [plan.target]
   })
@@ -475,7 +476,8 @@ export const reportRestore = (
         what: restore.options.what,
         status: getBackupStatus({
           status: shortfalls.length > 0 ? 'incomplete' : 'complete',
-          topics: plan.topics.length,
+          // Without topics, the verified ACLs and quotas are the evidence.
+          topics: restoresNoTopic(restore.options) ? 1 : plan.topics.length,
         }),
         topics: plan.topics.length,
         records: plan.records - expired,

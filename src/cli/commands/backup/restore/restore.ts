@@ -71,6 +71,7 @@ export const spec = defineCommand({
   examples: [
     'kdr backup restore latest all --dry-run',
     'kdr backup restore full_backup_20261123_031500 metadata --cluster new',
+    "kdr backup restore latest metadata --exclude-topic '*'",
     'kdr backup restore full_backup_20261123_031500 retention --cluster prod',
     'kdr backup restore full_backup_20261123_031500 data --cluster new',
     "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",

@@ -1,0 +1,108 @@
+// `kdr backup restore NAME metadata` on a cluster whose topics have newer records than the backup.
+import { expect, it } from 'vitest'
+import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
+import { createGrantApprover } from '../../../src/engine/approval.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { parseAcl } from '../authorizer.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  dumpPartition,
+  findRestoreReport,
+  openSourceCluster,
+  produceSampleRecords,
+} from '../restore-setup.ts'
+
+const APP_ACL = parseAcl('ALLOW User:app READ TOPIC ord*')
+const quota = (rate: number) => ({ entity: [{ type: 'user', name: 'app' }], values: { producer_byte_rate: rate } })
+
+const openClusterInUse = async () => {
+  const store = createMemoryStore()
+  const simulation = await openSourceCluster({ rights: { acls: [APP_ACL], quotas: [quota(1000)] } })
+  const name = await backUpSimulation(simulation, store)
+  await produceSampleRecords(simulation, 'orders', 0, 1000, 5, 5)
+
+  const restore = async (options: Partial<RestoreOptions> = {}, acceptLoss: readonly string[] = []) => {
+    const { deps, events } = composeRestore(simulation, store, { name, what: 'metadata', ...options })
+    const allow = acceptLoss.length === 0 ? (['change'] as const) : (['change', 'lose-data'] as const)
+    const grants = createGrantApprover({ allow, confirm: 'simulated', acceptLoss }, 'simulated')
+    const questions: string[] = []
+    const ask: typeof grants.ask = (gate, ...rest) => {
+      questions.push(...gate.text)
+      return grants.ask(gate, ...rest)
+    }
+    const result = await executeRun({ ...deps, approver: { ...grants, ask } })
+    return { ...result, questions, report: findRestoreReport(events) }
+  }
+  const readSettings = async (topic: string) => {
+    const overrides = (await simulation.ports.backup.topicOverrides([topic], NO_ABORT)).get(topic)
+    return overrides?.known ? Object.fromEntries(overrides.value) : null
+  }
+  const admin = simulation.write.restore
+  const alter = (topic: string, settings: Record<string, string>) =>
+    admin.alterTopics(new Map([[topic, settings]]), NO_ABORT)
+  return { simulation, admin, restore, readSettings, alter }
+}
+
+it('undoes changed and added settings, shows both values, and keeps the records and a throttle', async () => {
+  const { simulation, restore, readSettings, alter } = await openClusterInUse()
+  const [records, settings] = [await dumpAllPartitions(simulation), await readSettings('orders')]
+  const throttle = { 'leader.replication.throttled.replicas': '0:1' }
+  await alter('orders', { 'retention.ms': '999999999999', 'segment.ms': '5', ...throttle })
+
+  const { exit, why, questions } = await restore({ topics: ['orders'] })
+  expect(exit, why).toBe('ok')
+  expect(questions).toContain('orders: retention.ms from 999999999999 to -1')
+  expect(questions).toContain('orders: segment.ms from 5 to the default')
+  expect(await readSettings('orders')).toEqual({ ...settings, ...throttle })
+  expect(await dumpAllPartitions(simulation)).toEqual(records)
+})
+
+it('turns compaction on again only with lose-data', async () => {
+  const { restore, readSettings, alter } = await openClusterInUse()
+  const keepsAll = { 'cleanup.policy': 'delete', 'retention.ms': '-1' }
+  await alter('people', keepsAll)
+
+  expect(await restore()).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow lose-data') })
+  expect((await restore({ excludeTopics: ['people'] })).exit).toBe('ok')
+  expect(await readSettings('people')).toEqual(keepsAll)
+
+  const { exit, why, questions } = await restore({}, ['people-0'])
+  expect([exit, await readSettings('people')], why).toEqual(['ok', { 'cleanup.policy': 'compact' }])
+  expect(questions).toContain('people: Kafka keeps only the last record of each key')
+})
+
+it.each(['refuse', 'recreate'] as const)('only names another partition count, with --existing %s', async (existing) => {
+  const { simulation, admin, restore } = await openClusterInUse()
+  await admin.deleteTopics(['orders'], NO_ABORT)
+  const configs = { 'retention.ms': '-1' }
+  await admin.createTopics([{ name: 'orders', partitions: 1, replicationFactor: 3, configs }], NO_ABORT)
+  await produceSampleRecords(simulation, 'orders', 0, 2000, 5, 5)
+  const records = await dumpPartition(simulation, 'orders', 0)
+
+  const { exit, why, report } = await restore({ existing })
+  expect([exit, await dumpPartition(simulation, 'orders', 0)], why).toEqual(['ok', records])
+  expect(report?.notRestored.map(({ what }) => what)).toEqual(['topic orders: 3 partitions'])
+})
+
+it('restores ACLs and quotas alone, and removes no newer ACL', async () => {
+  const { simulation, admin, restore, readSettings, alter } = await openClusterInUse()
+  const newer = parseAcl('ALLOW User:new READ TOPIC people')
+  await admin.deleteAcls([APP_ACL], NO_ABORT)
+  await admin.createAcls([newer], NO_ABORT)
+  await admin.alterQuotas([quota(5)], NO_ABORT)
+  await admin.deleteTopics(['empty'], NO_ABORT)
+  await alter('orders', { 'segment.ms': '5' })
+
+  const { exit, why, questions, report } = await restore({ excludeTopics: ['*'] })
+  expect([exit, why, report?.status]).toEqual(['ok', 'recovered and verified', 'complete'])
+  expect(questions).toContain('ALLOW User:app READ on TOPIC ord*')
+  expect(questions).toContain('producer_byte_rate of user app from 5 to 1000')
+  expect([...(simulation.state.security.acls?.values() ?? [])]).toEqual([newer, APP_ACL])
+  expect([...simulation.state.security.quotas.values()]).toEqual([quota(1000)])
+  expect(simulation.state.topics.has('empty')).toBe(false)
+  expect(await readSettings('orders')).toHaveProperty(['segment.ms'], '5')
+})

@@ -4,11 +4,11 @@ import { findMemberlessGroups } from '../backup/memberless-groups.ts'
 import type { EventSink } from '../engine/events.ts'
 import type { Approver } from '../engine/interaction.ts'
 import { KdrError } from '../errors.ts'
+import type { StoreEvidence } from '../judgement/store-evidence.ts'
 import { advise, kdr } from '../model/advice.ts'
-import type { Diagnosis, Survey } from '../model/survey.ts'
+import type { Survey } from '../model/survey.ts'
 import type { RunLock } from '../ports/run-store.ts'
 import type { MetricsReader } from '../ports/services.ts'
-import { diagnoseCluster } from '../scenarios/diagnose.ts'
 import type { MemberlessGroupFinder } from '../scenarios/verify/application.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,
@@ -73,14 +73,14 @@ export const verify = async ({ metrics, readRuns, ...choices }: VerifyRequest, p
     if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
   }
 
-  let diagnosed = null as { readonly survey: Survey; readonly diagnosis: Diagnosis } | null
+  let compared = null as { readonly survey: Survey; readonly store: StoreEvidence | null } | null
   const result = await performRun<VerifyOptions>(ports, { onEvent }, async (scope) => {
     const world = scope.keep(await ports.openWorld('write'))
     const { rebuild, thresholds, platform } = world.settings
     const configured = Object.entries(thresholds).filter(([, value]) => value !== undefined)
     const compare = async (survey: Survey) => {
       const store = await ports.compareWithStore(world, survey, ports.interrupt.signal)
-      diagnosed = { survey, diagnosis: diagnoseCluster(survey, { store }) }
+      compared = { survey, store }
       return store
     }
     return {
@@ -98,5 +98,5 @@ export const verify = async ({ metrics, readRuns, ...choices }: VerifyRequest, p
       skipsBaseline: true,
     }
   })
-  return { result, parts, diagnosed }
+  return { result, parts, compared }
 }

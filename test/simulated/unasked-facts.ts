@@ -41,6 +41,8 @@ const markOmittedFields =
     return Object.assign(await observe(aspects, base, ...rest), { [OMITTED]: omitted })
   }
 
+export const UNASKED_FACT = 'has not asked a survey for it'
+
 /** Leads from a survey with traps back to the one without. */
 const originals = new WeakMap<Survey, Survey>()
 
@@ -55,7 +57,7 @@ const createTrapSetter = (reader: string, asked: readonly SurveyAspect[] = []) =
   const buildTrap = (field: string): PropertyDescriptor => ({
     enumerable: false,
     get: () => {
-      throw new Error(`${reader} looks at the fact ${field}, but has not asked a survey for it: add its aspect`)
+      throw new Error(`${reader} looks at the fact ${field}, but ${UNASKED_FACT}: add its aspect`)
     },
   })
   const setTraps = (now: MarkedSurvey): Survey => {

@@ -13,6 +13,7 @@ import type { ReadWorld } from '../../../src/ports/world.ts'
 import { seconds } from '../../../src/units.ts'
 import { mapParts } from '../map-parts.ts'
 import { operate } from '../operations.ts'
+import { UNASKED_FACT } from '../unasked-facts.ts'
 import { covers, type Fact, FactSet, type View } from './facts.ts'
 import { failRead, interceptReads, interceptStore, watchReads } from './reads.ts'
 
@@ -151,7 +152,9 @@ export const recordRun = async (deps: RunDeps<unknown>, store: BackupStore | nul
       deps.events(event)
     },
   }
-  await operate(watched, undefined, record).finally(restoreStore)
+  const { why } = await operate(watched, undefined, record).finally(restoreStore)
+  // Many disasters end badly on purpose. But after this failure, the search would silently miss the later tasks.
+  if (why.includes(UNASKED_FACT)) throw new Error(why)
   return { ...recording, deps: built }
 }
 

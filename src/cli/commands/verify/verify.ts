@@ -16,6 +16,7 @@ import type { TargetIdentity } from '../../../model/node.ts'
 import { onOpenWorld, type RunSession } from '../../../operations/ports.ts'
 import { NEVER_ASKED_APPROVER, type VerifyRequest, verify } from '../../../operations/verify.ts'
 import type { World } from '../../../operations/world.ts'
+import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
 import type { VerifyOptions, VerifyPartReport } from '../../../scenarios/verify/report.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
@@ -244,7 +245,7 @@ const createVerifier = async (
     const {
       result,
       parts: reports,
-      diagnosed,
+      compared,
     } = await verify(request, {
       ...onOpenWorld(ports, world),
       // The signal stops the verification, though never in the middle of a change.
@@ -266,8 +267,10 @@ const createVerifier = async (
     if (junitFile !== undefined)
       writeJunit(junitFile, terminal.redact(toVerificationJunit(spellCommands(reports, terminal.selection))))
     // A cluster that has passed may end the incident which earlier recoveries have left open.
-    if (exit === 'ok' && diagnosed !== null)
-      await endIncident(invocation, ports.localState.store, diagnosed.survey, diagnosed.diagnosis)
+    if (exit === 'ok' && compared !== null) {
+      const { survey, store } = compared
+      await endIncident(invocation, ports.localState.store, survey, diagnoseCluster(survey, { store }))
+    }
     if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, baseline, reports))
 
     const next = (result.survey && explainUnreachable(result.survey))?.advice ?? kdr('diagnose')

@@ -4,14 +4,17 @@
 import { groupBy } from '../../collections.ts'
 import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
-import type { ClientFinding } from '../../judgement/diagnosis/client-findings.ts'
+import {
+  type ClientFinding,
+  type ClientReport,
+  EMPTY_CLIENT_REPORT,
+} from '../../judgement/diagnosis/client-findings.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listAllBaselines } from '../../judgement/loss/measure.ts'
 import { describeTrimmedReplica, type TrimmedReplica } from '../../judgement/loss/removed-segments.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import { valueForDisplay } from '../../model/known.ts'
 import { buildLossFinding, type LostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -66,14 +69,15 @@ const adviseRepair = (
 
 /**
  * For a diagnosis: reports the preferred replicas that lack old records and do not lead yet. It makes no request while
- * every preferred replica leads. A failed read gives no finding, because kdr checks again before it elects.
+ * every preferred replica leads.
  */
-export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey): Promise<readonly ClientFinding[]> => {
-  if (!hasFacts(now, 'partitions', 'brokers')) return []
+export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey): Promise<ClientReport> => {
+  if (!hasFacts(now, 'partitions', 'brokers')) return EMPTY_CLIENT_REPORT
   const found = await createLeaderStarts().findRunning(reader, now, listFollowers(now, []))
-  return Array.from(
-    groupBy(valueForDisplay(found, []), ({ broker }) => broker),
-    ([broker, trimmed]) => {
+  if (!found.known) return { findings: [], notSeen: [`whether a preferred replica lacks old records: ${found.why}`] }
+  const findings = Array.from(
+    groupBy(found.value, ({ broker }) => broker),
+    ([broker, trimmed]): ClientFinding => {
       const { text, command } = adviseRepair(now, reader.platform.commands, broker, trimmed)
       const lacking = joinTruncatedBy(trimmed, describeTrimmedReplica, 3)
       return {
@@ -85,6 +89,7 @@ export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey)
       }
     },
   )
+  return { findings, notSeen: [] }
 }
 
 const summarize = ({ lost, trimmed }: OldRecordsCheck): string =>

@@ -8,10 +8,12 @@ import type { SimPartition } from '../../../src/adapters/simulated/state.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { reportTrimmedReplicas } from '../../../src/steps/checks/old-records.ts'
 import { GIB, hours, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRealRun, findEffectsWithoutIntent, openSimulation } from '../harness.ts'
+import { takeSurvey } from '../hidden-facts/judge-diagnosis.ts'
 import { recoverAlone } from '../recover-alone.ts'
 import type { SimulationOptions } from '../simulation.ts'
 
@@ -303,5 +305,22 @@ describe('ordinary differences of the log starts', () => {
     expect(await cluster.recover()).toMatchObject({ exit: 'ok', loss: { kind: 'none' } })
     expect([cluster.listChanged('move-aside'), cluster.getPartition(0).leader]).toEqual([[], 2])
     expect(cluster.readJournal()).not.toMatch(/lacks the oldest|were removed|Repair pay/)
+  })
+})
+
+it('names a running trimmed replica in the diagnosis, or says that it could not check', async () => {
+  const cluster = openCluster({ mode: 'kraft' })
+  await cluster.kill(2)
+  cluster.trim(2)
+  await cluster.start(2)
+  const { ports } = cluster.simulation
+  const survey = await takeSurvey(cluster.simulation)
+  expect(await reportTrimmedReplicas(ports, survey)).toMatchObject({ findings: [{ names: ['pay-0'] }], notSeen: [] })
+
+  const fail = () => Promise.reject(new Error('no answer'))
+  const kafka = new Proxy(ports.kafka, { get: () => fail })
+  expect(await reportTrimmedReplicas({ ...ports, kafka }, survey)).toEqual({
+    findings: [],
+    notSeen: [expect.stringContaining('lacks old records')],
   })
 })

@@ -6,7 +6,7 @@ import { compact, pick } from '../../../collections.ts'
 import type { ExitName } from '../../../errors.ts'
 import { groupBrokersByVersion } from '../../../judgement/brokers/versions.ts'
 import { listNodeCauses } from '../../../judgement/diagnosis/causes.ts'
-import { judgeClients, needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
+import { EMPTY_CLIENT_REPORT, judgeClients, needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
@@ -265,11 +265,14 @@ export const diagnoseOnce = async (
       workingRun: run?.state === 'running' ? run.id : undefined,
     }),
     isKafkaFailing(diagnosis)
-      ? []
+      ? EMPTY_CLIENT_REPORT
       : reportTrimmedReplicas({ ...world.ports, readTimeout: world.surveyTimeout }, survey),
   ])
   const report = judgeClients(survey, diagnosis, clientView, { commands: world.ports.platform.commands, hasPlatform })
-  const clients = { ...report, findings: [...trimmed, ...report.findings] }
+  const clients = {
+    findings: [...trimmed.findings, ...report.findings],
+    notSeen: [...report.notSeen, ...trimmed.notSeen],
+  }
   const runAdvice = run && adviseWithRun(diagnosis, run, clock.now())
   const view = buildDiagnosisView(naming, survey, diagnosis, runAdvice, mirror, clients)
   return { ...view, left: spellCommands(left, naming.selection), clientView, runs: history.store, unreadRuns }

@@ -1,6 +1,7 @@
 // kdr config check: checks that the configuration file is valid and that everything it refers to exists. It opens every
 // keystore, truststore and key.
 import { X509Certificate } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { compact } from '../../../collections.ts'
 import { readBackupSecrets, resolveConfiguredStore } from '../../../config/backup.ts'
 import type { ClientProperties } from '../../../config/client-properties.ts'
@@ -86,6 +87,15 @@ const listCertificateChecks = ({ name, tls, zookeeperAccess }: ClusterSettings):
   { path: `clusters.${name}.kafka`, check: () => requireValidCertificate(tls) },
   { path: `clusters.${name}.zookeeper`, check: () => requireValidCertificate(zookeeperAccess?.tls) },
 ]
+
+const listDeploymentChecks = ({ name, rebuild }: ClusterSettings): readonly ConfigCheck[] =>
+  (rebuild?.deployment ?? []).map((file) => ({
+    path: `clusters.${name}.deployment`,
+    check: () => {
+      if (!existsSync(file))
+        throw usageError(`names ${file}, which does not exist`, 'a rebuild on this machine needs it', 'bad-config')
+    },
+  }))
 
 /**
  * Checks the secrets with which kdr calls people. Otherwise a missing one would be noticed only during an incident. If
@@ -204,6 +214,7 @@ const checkConfiguration = async (invocation: Invocation) => {
       check: () => validatePlatformFiles(settings.platform, invocation.env),
     },
     ...listCertificateChecks(settings),
+    ...listDeploymentChecks(settings),
     { path: '', check: () => validateLoginSupport(settings.sasl) },
     // Check the secrets of `rebuildLogin`. This is only a warning, because a machine that just makes backups does not
     // need them.

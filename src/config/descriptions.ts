@@ -115,7 +115,7 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   stability: 'The check after a verified recovery.',
   interval: 'How long a recovered cluster has to stay healthy. Default: 60s.',
   readiness: 'When kdr readiness reports something.',
-  'readiness.backup': 'The age of the last backup. Default: 1h.',
+  'readiness.backup': 'The age of the last backup. Default: the RPO of complete-loss, 1h.',
   verified: 'The age of the last verification of a backup. Default: 8d.',
   drill: 'The age of the last drill of each scenario. Default: 32d.',
   certificate: 'The time that is left of a certificate. Default: 30d.',
@@ -228,8 +228,17 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'bookmarks.every': 'How often it saves them. Default: 5s.',
   'bookmarks.keep': 'How long the standby keeps them. Default: 2d.',
   objectives: 'The targets of a failover.',
-  rto: 'How long it may take. Default: 15m.',
-  rpo: 'The period whose records may be lost. Default: 15m.',
+  'objectives.rto': 'How long it may take. Default: 15m.',
+  'objectives.rpo': 'The period whose records may be lost. Default: 15m.',
+
+  'clusters.objectives': 'The targets of a scenario. kdr objectives lists the defaults.',
+  'objectives.zookeeper': 'The targets for a failure of ZooKeeper.',
+  'objectives.controllers': 'The targets for a failure of the KRaft controllers.',
+  'objectives.topic': 'The targets for the recovery of a topic.',
+  rto: 'How long the recovery may take.',
+  rpo: 'How many records may be lost. Default: 0.',
+  'complete-loss.rto': 'How long a rebuild or a restore may take. Default: 4h.',
+  'complete-loss.rpo': 'The period whose records may be lost. Default: 1h.',
 }
 
 /** Returns the description of a key. A key without an entry gets that of the nearest key above it. */

@@ -9,6 +9,7 @@ import type { KafkaLogin } from '../model/connection.ts'
 import type { DiskPodSettings } from '../model/disks.ts'
 import type { Known } from '../model/known.ts'
 import type { PodSelectors, ServiceRoles } from '../model/node.ts'
+import type { ConfiguredObjectives } from '../model/objectives.ts'
 import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
@@ -277,6 +278,7 @@ export interface ClusterSettings {
     readonly url: string
     readonly labels: Readonly<Record<string, string>>
   }
+  readonly objectives?: ConfiguredObjectives
   readonly stallTimeout?: Millis
   readonly stabilityInterval: Millis
   /** The settings for a rebuild, if the cluster is configured. */

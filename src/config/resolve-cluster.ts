@@ -23,6 +23,7 @@ import {
   type RestServiceSettings,
   type SchemaRegistrySettings,
 } from './load.ts'
+import { resolveObjectives } from './objectives.ts'
 import { resolvePairSettings } from './pairs.ts'
 import { createReferenceResolver, type ReferenceResolver, resolveConfigPath } from './references.ts'
 import { rereadOnChange, viewLatest } from './renewed-files.ts'
@@ -282,6 +283,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     thresholds: cluster.thresholds ?? {},
     ...omitUndefined({ readiness: cluster.readiness }),
     ...resolvePrometheus(cluster, `${path}.prometheus`, resolver),
+    ...(cluster.objectives !== undefined && { objectives: resolveObjectives(cluster.objectives) }),
     ...(cluster.stallTimeout !== undefined && { stallTimeout: cluster.stallTimeout }),
     stabilityInterval: cluster.stability?.interval ?? DEFAULT_STABILITY_WAIT_MS,
     rebuild: resolveRebuild(cluster, toAbsolute),

@@ -4,6 +4,7 @@ import * as v from 'valibot'
 import { compact, omitUndefined, unique } from '../collections.ts'
 import { usageError } from '../errors.ts'
 import { nameCommand } from '../model/kdr-command.ts'
+import { objectivesSectionSchema } from './objectives.ts'
 import { ownStepsSchema } from './own-step-schema.ts'
 import { pairsSectionSchema } from './pairs.ts'
 import {
@@ -353,6 +354,7 @@ const clusterKeysSchema = strictObjectSchema({
   thresholds: v.optional(thresholdsSchema),
   readiness: v.optional(readinessSchema),
   prometheus: v.optional(prometheusSchema),
+  objectives: v.optional(objectivesSectionSchema),
   stallTimeout: v.optional(durationSchema),
   stability: v.optional(strictObjectSchema({ interval: durationSchema })),
   deployment: v.optional(

@@ -225,6 +225,11 @@ clusters:
   #     url: http://prometheus:9090
   #     labels: { namespace: kafka }
   #     # ca and auth as for connect.
+  #   # Your targets for each scenario, in place of the defaults that kdr objectives lists.
+  #   objectives:
+  #     single-broker: { rto: 10m, rpo: 0 }   # rpo: a number of records
+  #     complete-loss: { rto: 4h, rpo: 1h }   # rpo: a period
+  #     # Like single-broker: multi-broker, zookeeper or controllers, schema-registry, disk-full, partitions, topic, offsets.
   #   # A run asks again for this long when it gets no answer. Flag: --stall-timeout.
   #   stallTimeout: 5m
   #   # kdr checks the cluster again this long after a verified recovery.

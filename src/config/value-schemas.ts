@@ -186,16 +186,14 @@ export const factorSchema = v.pipe(
   acceptInEditors({ type: ['number', 'string'], pattern: NUMBER_PATTERN }),
 )
 
-export const minIntegerSchema = (min: number) => {
-  const message = `expected a whole number, ${min} or more`
-  return v.pipe(
+export const minIntegerSchema = (min: number, message = `expected a whole number, ${min} or more`) =>
+  v.pipe(
     numericSchema,
     v.number(message),
     v.integer(message),
     v.minValue(min, message),
     acceptInEditors({ type: ['integer', 'string'], pattern: NUMBER_PATTERN }),
   )
-}
 
 const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = {
   true: true,

@@ -210,6 +210,7 @@ export const createReadWorld = (
   incident: toRehearsalIncidentLog(deps.incident),
   history: deps.history,
   folder: '.',
+  rto: deps.scenario.objectives.rto,
   stallTimeout: DEFAULT_STALL_TIMEOUT_MS,
   selection: deps.selection,
   survey: async (aspects?: readonly SurveyAspect[]) => {

@@ -8,6 +8,7 @@ import { pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
 import { type PlatformLocation, readRunLocation } from '../model/location.ts'
+import type { RecoveryObjectives } from '../model/objectives.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
@@ -37,6 +38,8 @@ export interface PastStep {
 
 export interface RunState
   extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest' | 'ownSteps'> {
+  /** The targets with which the run began. An older kdr did not journal the period of an RPO. */
+  readonly objectives: Partial<RecoveryObjectives>
   readonly location?: PlatformLocation | undefined
   /** The words of the command that began the run, if the journal has them. */
   readonly command?: readonly string[] | undefined
@@ -142,6 +145,11 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     options,
     planDigest,
     ownSteps,
+    objectives: {
+      rto: first.rtoTargetSeconds * 1000,
+      ...(first.rpoTargetRecords != null && { rpoRecords: first.rpoTargetRecords }),
+      ...(first.rpoTargetSeconds != null && { rpoWindow: first.rpoTargetSeconds * 1000 }),
+    },
     startedAt: parseInstant(first.at),
     alerts: listOpenedAlerts(lines, run),
     opened: listOpenings(lines),

@@ -235,7 +235,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
 }
 
 /**
- * Continues a run after a crash or a stop. The run keeps its original options, with two exceptions:
+ * Continues a run after a crash or a stop. The run keeps its original targets and options, with two exceptions:
  *
  * - `given` supplies the options that an older kdr did not have, and the secrets that the journal has redacted.
  * - `amend` replaces the paths of another machine, and adds what the operator confirms now.
@@ -260,7 +260,8 @@ const resumeRun = async <Options>(
   const { ownSteps, notes } = reconcileOwnSteps(past.ownSteps ?? [], given.ownSteps)
   requireAnsweredSteps(ownSteps)
   const selection = { ...given.selection, typed: past.command }
-  const deps = { ...given, options, ownSteps, selection } as unknown as RunDeps<never>
+  const scenario = { ...given.scenario, objectives: { ...given.scenario.objectives, ...past.objectives } }
+  const deps = { ...given, scenario, options, ownSteps, selection } as unknown as RunDeps<never>
 
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (!isSameCluster(target, past.identity)) {

@@ -40,7 +40,6 @@ export {
   type Outline,
   type OutlineStep,
   phase,
-  type RecoveryObjectives,
   type Runbook,
   type RunbookPart,
   type RunbookPhase,

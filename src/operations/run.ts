@@ -3,6 +3,7 @@
 import type { FailureHandler, RehearsalDeps, RunDeps, RunResult } from '../engine/interaction.ts'
 import type { Runbook } from '../engine/step/runbook.ts'
 import { advise } from '../model/advice.ts'
+import { withObjectives } from '../model/objectives.ts'
 import type { Survey } from '../model/survey.ts'
 import type { PermissionScope } from '../ports/platform.ts'
 import { listPastRtoSeconds, type RunSummary } from '../report/history.ts'
@@ -131,7 +132,8 @@ const checkAndLookBack = async <Options>(
 
 const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Options>): Promise<RunResult> => {
   const { ports } = scope
-  const { world, session, runbook, options, need, assumesFailure = false } = run
+  const { world, session, options, need, assumesFailure = false } = run
+  const runbook = withObjectives(run.runbook, world.settings.objectives)
   const reading: RehearsalDeps<Options> = {
     scenario: runbook,
     options,

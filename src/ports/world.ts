@@ -124,6 +124,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
    * a file, an error or a finding (see `spellCommands`).
    */
   readonly selection?: CommandSelection | undefined
+  /** The run's target time, against which it forecasts long work. */
+  readonly rto?: Millis
   /** How long the run waits for a missed answer. */
   readonly stallTimeout: Millis
   /** Shows the progress of long work. It may be called as often as is convenient. */

@@ -5,13 +5,7 @@ import type { NewestBackupFinder } from '../backup/choose/newest-logs.ts'
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import { refuseSupersededRun } from '../backup/restore/past-restores.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
-import {
-  type Outline,
-  type RecoveryObjectives,
-  type Runbook,
-  type RunbookPart,
-  UndecidedError,
-} from '../engine/step.ts'
+import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
 import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
 import type { StoreComparer } from '../judgement/store-evidence.ts'
@@ -19,6 +13,7 @@ import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
 import type { PlatformLocation } from '../model/location.ts'
 import type { PlatformKind } from '../model/node.ts'
+import type { RecoveryObjectives } from '../model/objectives.ts'
 import { DEPLOYING_TASKS, type RebuildQuery } from '../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'

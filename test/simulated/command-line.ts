@@ -57,14 +57,6 @@ export const useCommandLine = () => {
     const [store, config] = [join(home, 'store'), join(home, 'kdr.yaml')]
     const settings = { platform: { process: { state: 'none.json' } }, kafka: { bootstrap: ['127.0.0.1:1'] } }
     mkdirSync(store)
-    writeFileSync(
-      config,
-      JSON.stringify({
-        default: names[0],
-        clusters: Object.fromEntries(names.map((name) => [name, settings])),
-        backup: { store, shareRuns: false },
-      }),
-    )
 
     /** Starts a cluster on empty disks, in place of the one with its name. */
     const deploy = (options: WorldOptions = {}, host = '127.0.0.1') => {
@@ -98,6 +90,17 @@ export const useCommandLine = () => {
       for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
       return { ...result, text: result.text.replaceAll(/\s+/g, ' ') }
     }
-    return { store, deploy, kdr }
+    /** Gives every cluster these further keys. */
+    const configure = (more: object = {}) =>
+      writeFileSync(
+        config,
+        JSON.stringify({
+          default: names[0],
+          clusters: Object.fromEntries(names.map((name) => [name, { ...settings, ...more }])),
+          backup: { store, shareRuns: false },
+        }),
+      )
+    configure()
+    return { store, deploy, kdr, configure }
   }
 }

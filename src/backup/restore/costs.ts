@@ -2,7 +2,7 @@
 // records. The plan of a restore works this out for the cluster that it writes to, and `kdr readiness` for an empty
 // cluster.
 import { compact, groupBy, sumBy } from '../../collections.ts'
-import { formatBytes, MIB, plural } from '../../units.ts'
+import { formatBytes, MIB, type Millis, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
 import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
@@ -80,6 +80,7 @@ export interface RestoreCostInput {
   readonly areDisksPredicted?: boolean
   /** The bytes of the chain that --retained-only would leave out. */
   readonly expiredBytes?: number
+  readonly rto?: Millis | undefined
 }
 
 /**
@@ -99,7 +100,7 @@ export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost
 
   const diskWarning = refused && `the disks are TOO SMALL: ${refused}; ${advice}`
   const loads = options.measuredLoads
-  const forecast = loads === undefined || work.bytes === 0 ? null : forecastRestore(work, loads, options)
+  const forecast = loads === undefined || work.bytes === 0 ? null : forecastRestore(work, loads, options, input.rto)
 
   return {
     forecast,

@@ -6,7 +6,7 @@ import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'
 import type { MeasuredLoad, RestoreOptions } from './options.ts'
 
-/** The RTO for the recovery from a complete loss. Every restore is measured against it. */
+/** The default RTO of a complete loss, and of a restore. */
 export const RESTORE_RTO_MS: Millis = hours(4)
 
 /**
@@ -78,6 +78,7 @@ export const forecastRestore = (
   work: RestoreWork,
   loads: readonly MeasuredLoad[],
   settings: LoadSettings | null,
+  rto: Millis = RESTORE_RTO_MS,
 ): RestoreForecast => {
   const usable = loads.filter(({ bytes }) => bytes >= Math.min(MIN_TRIAL_BYTES, work.bytes / 2))
   const workers = settings === null ? (usable[0]?.workers ?? 1) : countLoadWorkers(settings)
@@ -93,7 +94,7 @@ export const forecastRestore = (
     largestTopics: work.largestTopics.slice(0, 3),
     seconds: bytesPerSecond && work.bytes / bytesPerSecond + fillSeconds,
     fillSeconds,
-    targetSeconds: RESTORE_RTO_MS / 1000,
+    targetSeconds: rto / 1000,
     bytesPerSecond,
     workers,
     isRateLimited: unlimitedRate !== null && limit < unlimitedRate,

@@ -1,6 +1,8 @@
 // kdr objectives: prints the RTO and the RPO for each kind of recovery and for failovers.
 // Beside them it shows what past recoveries and drills have achieved, including those that colleagues have shared.
 import { compact } from '../../collections.ts'
+import { findClusterSection } from '../../config/load.ts'
+import { resolveObjectives } from '../../config/objectives.ts'
 import { toRpoTargets } from '../../engine/step.ts'
 import type { ExitName } from '../../errors.ts'
 import {
@@ -9,6 +11,7 @@ import {
   type RunStatistic,
 } from '../../judgement/run-statistics.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
+import { withObjectives } from '../../model/objectives.ts'
 import { PAIR_RUN_KINDS, type PairSettings } from '../../model/pair/pair.ts'
 import { listRunSummaries, toPastRuns } from '../../report/history.ts'
 import { outlinePairRunbook } from '../../scenarios/failover.ts'
@@ -19,6 +22,7 @@ import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatDurationSeconds } from '../output/run-messages.ts'
 import { formatTable, formatThousands, printLines } from '../output/text.ts'
 import { openRunHistory } from '../run/team-history.ts'
+import { findConfiguredClusterName, loadCommandConfig } from '../wiring/cluster-names.ts'
 import { listPairs } from '../wiring/pair.ts'
 
 export const spec = defineCommand({
@@ -120,7 +124,11 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const past = all
     .filter(({ started }) => cluster === undefined || names.includes(started?.cluster))
     .flatMap(toPastRuns)
-  const rows = [...ALL_SCENARIOS, ...listPairRunbooks(pairs)].map(
+  const config = loadCommandConfig(invocation)
+  const configured = resolveObjectives(
+    findClusterSection(config, findConfiguredClusterName(invocation, config))?.objectives,
+  )
+  const rows = [...ALL_SCENARIOS.map((each) => withObjectives(each, configured)), ...listPairRunbooks(pairs)].map(
     ({ id, title, objectives }): ObjectiveRow => ({
       scenario: id,
       title,

@@ -7,6 +7,7 @@ import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { valueForDisplay } from '../../model/known.ts'
+import { withObjectives } from '../../model/objectives.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import { isPairRunKind, type PairRunKind } from '../../model/pair/pair.ts'
 import { nameNextCommand } from '../../model/survey.ts'
@@ -155,7 +156,8 @@ const renderClusterPage = async (
   const isKraft = !fillIns.mayHaveZooKeeper
   const isKafkaOnly = world.settings.platform.kind === 'none'
   // The title and symptoms of a lost quorum name ZooKeeper, so that scenario has other ones for KRaft.
-  const runbook = await loadRunbook(isKraft ? withClusterTitle(scenario, world) : scenario)
+  const titled = isKraft ? withClusterTitle(scenario, world) : scenario
+  const runbook = await loadRunbook(withObjectives(titled, world.settings.objectives))
   const options = buildScenarioOptions(world.settings, { ...choices, ...(broker === null ? {} : { broker }) })
   return renderRunbookPage({
     ...describeRunbook(invocation, runbook, options, await openOwnSteps(invocation, world)),

@@ -6,6 +6,7 @@ import type { Fact } from '../../model/facts.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
 import type { LogEnds } from '../../model/loss.ts'
 import type { TargetIdentity } from '../../model/node.ts'
+import type { RecoveryObjectives } from '../../model/objectives.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
@@ -121,18 +122,6 @@ export type RunbookPart = (Step | RunbookPhase | ForEachPart | ChoicePart) & {
   readonly number?: number
   /** Ends the waits of this part, and of the parts inside it, when something else fails. See watch.ts. */
   readonly watch?: FailureWatch
-}
-
-export interface RecoveryObjectives {
-  /** 0 if the run recovers nothing, and so has no objectives. */
-  readonly rto: Millis
-  /** The largest acceptable loss of acknowledged records. */
-  readonly rpoRecords: number
-  /**
-   * The longest acceptable period whose records are lost, provided that the operator has accepted the loss. If a step
-   * reports a lost period, this objective applies instead of `rpoRecords`.
-   */
-  readonly rpoWindow?: Millis
 }
 
 /** The objectives for the first journal entry. If the objective is a period, there is no number of records. */

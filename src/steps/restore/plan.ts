@@ -519,6 +519,7 @@ export const resolveRestorePlan = async (
     expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
+    rto: world.rto,
     emptyTopics: emptySchemaTopics,
     keepsClientWrites: isRebuild,
     loadedOtherwise: loads.replaced,

@@ -266,6 +266,7 @@ describe('the example configuration', () => {
       'thresholds',
       'readiness',
       'prometheus',
+      'objectives',
       'stallTimeout',
       'stability',
       'deployment',

@@ -188,7 +188,13 @@ const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal
     const backedUpAt = isClusterDown(diagnosis, survey)
       ? await findLastBackupTime(invocation, survey, clock, signal)
       : null
-    return diagnoseMirror(pair, glance, { cluster: world.name, diagnosis, survey }, backedUpAt)
+    return diagnoseMirror(
+      pair,
+      glance,
+      { cluster: world.name, diagnosis, survey },
+      backedUpAt,
+      world.settings.objectives,
+    )
   }
 }
 

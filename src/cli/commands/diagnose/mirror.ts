@@ -11,6 +11,7 @@ import { compact, unique } from '../../../collections.ts'
 import { errorMessage, unlessAborted } from '../../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { valueForDisplay } from '../../../model/known.ts'
+import type { ConfiguredObjectives } from '../../../model/objectives.ts'
 import { formatMoveCommand } from '../../../model/pair/move-command.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import type { Diagnosis, Survey } from '../../../model/survey.ts'
@@ -101,13 +102,18 @@ const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): str
 }
 
 /** Lists the ways to restore service: the recovery that the diagnosis advises, a rebuild, and last a failover. */
-const listChoices = (glance: MirrorGlance, { next }: Diagnosis, backedUpAt: Instant | null): RecoveryChoice[] => {
+const listChoices = (
+  glance: MirrorGlance,
+  { next }: Diagnosis,
+  backedUpAt: Instant | null,
+  configured?: ConfiguredObjectives,
+): RecoveryChoice[] => {
   const backup = backedUpAt === null ? 'the last backup' : `the backup of ${formatUtcTime(backedUpAt)}`
   const recoveries = SCENARIOS.filter(({ id }) => id === 'complete-loss' || (next[0] === 'recover' && id === next[1]))
   return [
     ...recoveries.toReversed().map(({ id, objectives }) => ({
       command: ['recover', id, '--cluster', glance.source],
-      rto: objectives.rto,
+      rto: configured?.[id]?.rto ?? objectives.rto,
       loss: id === 'complete-loss' ? `loses the records after ${backup}` : 'keeps the records on the disks',
     })),
     { command: ['failover', glance.pair.name], rto: glance.pair.objectives.rto, loss: describeFailoverLoss(glance) },
@@ -144,6 +150,7 @@ export const diagnoseMirror = (
   glance: MirrorGlance | string,
   { cluster, diagnosis, survey }: { readonly cluster: string; readonly diagnosis: Diagnosis; readonly survey: Survey },
   backedUpAt: Instant | null,
+  objectives?: ConfiguredObjectives,
 ): MirrorDiagnosis => {
   // If the mirror could not be read, assume the usual direction, with an unknown lag.
   const unknownValue = { known: false, why: String(glance), by: 'kdr' } as const
@@ -163,6 +170,7 @@ export const diagnoseMirror = (
     text,
     lag: valueForDisplay(reading.lag, null),
     advice: adviseOnMirror(state, reading, cluster),
-    choices: canFailOver && isClusterDown(diagnosis, survey) ? listChoices(reading, diagnosis, backedUpAt) : [],
+    choices:
+      canFailOver && isClusterDown(diagnosis, survey) ? listChoices(reading, diagnosis, backedUpAt, objectives) : [],
   }
 }

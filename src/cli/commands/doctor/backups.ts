@@ -21,7 +21,7 @@ import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'optional')
 
-/** The recovery point objective: the longest period whose records a complete loss may cost. */
+/** The default recovery point objective: the longest period whose records a complete loss may cost. */
 const RPO_TARGET_MS: Millis =
   SCENARIOS.find(({ rebuilds }) => rebuilds === true)?.objectives.rpoWindow ?? Number.POSITIVE_INFINITY
 
@@ -58,9 +58,10 @@ const checkNewestBackup = async (
   }
 
   const loss = computeBackupLossWindow(selected, criteria)
-  const fix = advise`back up more often: ${kdr('backup', 'create', '--incremental')}, at least every ${formatDuration(RPO_TARGET_MS)}`
+  const rpo = world.settings.objectives?.['complete-loss']?.rpoWindow ?? RPO_TARGET_MS
+  const fix = advise`back up more often: ${kdr('backup', 'create', '--incremental')}, at least every ${formatDuration(rpo)}`
   return BACKUP.passIf(
-    loss <= RPO_TARGET_MS,
+    loss <= rpo,
     'backup',
     `a restore of ${selected.name} would lose the records of at most ${formatDuration(loss)}`,
     fix,

@@ -182,7 +182,8 @@ const getClientCertExpiry = ({ settings: { tls } }: World): Instant | null => {
 
 /** Returns the limits of the checks, such as the largest age of a backup, from the configuration or the defaults. */
 export const buildReadinessLimits = ({ settings }: Pick<World, 'settings'>): ReadinessLimits => {
-  const { backup, verified, drill, certificate, replicas } = settings.readiness ?? {}
+  const rpo = settings.objectives?.['complete-loss']?.rpoWindow
+  const { backup = rpo, verified, drill, certificate, replicas } = settings.readiness ?? {}
   const given = { backup, verified, drill, certificate, replicas, diskUsed: settings.thresholds.diskUsed }
   return {
     ...DEFAULT_READINESS_LIMITS,
@@ -198,7 +199,7 @@ type ReadinessInvocation = InvocationOf<typeof spec>
  */
 const gatherRestoreFacts = async (
   invocation: ReadinessInvocation,
-  { ports, surveyTimeout }: World,
+  { ports, surveyTimeout, settings }: World,
   { survey, backups }: Pick<ReadinessFacts, 'survey' | 'backups'>,
 ): Promise<Pick<ReadinessFacts, 'restore' | 'suspendedRetention'>> => {
   const { signal } = invocation.interruption
@@ -214,8 +215,9 @@ const gatherRestoreFacts = async (
   )
   const last = backups.known ? backups.value.last : null
   if (chosen === null || last === null || invocation.options.format === 'prometheus') return { suspendedRetention }
+  const rto = settings.objectives?.['complete-loss']?.rto
   const restore = await readFromStore(invocation, async (store) =>
-    readRestoreFacts({ store, keyring: await loadDecryptionKeys(chosen) }, last.name, records, signal),
+    readRestoreFacts({ store, keyring: await loadDecryptionKeys(chosen) }, last.name, records, signal, rto),
   )
   return { suspendedRetention, restore }
 }

@@ -13,6 +13,7 @@ import type { Survey } from '../../../model/survey.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { KafkaReader } from '../../../ports/kafka.ts'
 import { listMeasuredLoads, type RestoreRecord } from '../../../report/restore-records.ts'
+import type { Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { openRunHistory } from '../../run/team-history.ts'
 import { findResumableRestore } from '../diagnose/open-run.ts'
@@ -23,9 +24,10 @@ export const readRestoreFacts = async (
   backup: string,
   records: readonly RestoreRecord[],
   signal: AbortSignal,
+  rto?: Millis,
 ): Promise<RestoreFacts> => {
   const costs = await measureChainCosts(await openBackupChain(store, backup, keyring, signal), signal)
-  return { ...costs, forecast: forecastRestore(costs.work, listMeasuredLoads(records), null) }
+  return { ...costs, forecast: forecastRestore(costs.work, listMeasuredLoads(records), null, rto) }
 }
 
 /**

@@ -1,7 +1,9 @@
 // The tasks of kdr protect on a cluster and a store in memory. The test moves the clock, and runs one task at a time.
+
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { chooseLatest } from '../../src/backup/choose/latest.ts'
 import { withOmissions } from '../../src/backup/choose/omissions.ts'
+import { withSources } from '../../src/backup/choose/sources.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
 import { attemptTask, createProtectTasks } from '../../src/backup/protect/protector.ts'
@@ -161,7 +163,8 @@ export class ProtectProcess {
     const identify = async () => ({ id: this.cluster.clusterId, endpoints, command: String })
     const latest = await chooseLatest(store, { identify, toTime: more.toTime ?? null }, NO_ABORT)
     const given = { ...DEFAULT_RESTORE_OPTIONS, store: '', topics: [], name: latest.backup.name, ...more }
-    const options = await withOmissions({ store, keyring }, latest, given, NO_ABORT)
+    const sourced = await withSources({ store, keyring }, given, this.now, NO_ABORT)
+    const options = await withOmissions({ store, keyring }, latest, sourced, NO_ABORT)
     const open = async (name: string) => ({
       archives: await openBackupChain(store, name, keyring, NO_ABORT),
       lossy: null,

@@ -1,5 +1,6 @@
 // Backs up a cluster while Kafka Streams counts exactly once and four producers write transfers. Each backup is
 // restored, and judged by the applications: see tools/Transactions.java.
+
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import path from 'node:path'
@@ -9,6 +10,7 @@ import { requireJava } from '../../src/lab/kafka-runtime.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { type BackupHarness, openBackupHarness } from './backup-harness.ts'
+import { expectExit, flattenOutput, RESTORE_GRANTS } from './kdr-run.ts'
 import { waitUntil } from './waiting.ts'
 
 const execFileAsync = promisify(execFile)
@@ -82,8 +84,12 @@ export const describeTransactionalBackups = (kafka: LabVersion, count: number) =
       // A time right after the first backup: once in its own chain, and once from the newest chain.
       restores.push([restores[1]?.[0] ?? '', '--to-time', earlier], ['latest', '--to-time', earlier])
       const prefixes = restores.map((_, at) => `r${at}.`)
-      for (const [at, [name = '', ...flags]] of restores.entries())
-        await backups.restore(lab, name, 'all', '--topic-prefix', `r${at}.`, ...flags)
+      for (const [at, [name = '', ...flags]] of restores.entries()) {
+        const target = ['--cluster', lab, '--store', backups.store, '--topic-prefix', `r${at}.`]
+        const result = await backups.backup(['restore', name, 'all', ...target, ...RESTORE_GRANTS, ...flags])
+        // The rewind leaves out what the applications wrote between the first backup and that time.
+        expectExit(result, /before --to-time\)|possible records/.test(flattenOutput(result)) ? 20 : 0)
+      }
       const { stdout } = await execFileAsync(java, [...args, 'judge', bootstrap.join(), folder, ...prefixes], {
         maxBuffer: 1 << 28,
       })

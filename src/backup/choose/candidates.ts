@@ -14,6 +14,7 @@ import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { listLegacyArchives } from '../legacy/loose-archives.ts'
+import { lacksOnlyMetadata } from '../moment/borrow.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
@@ -34,6 +35,8 @@ export interface BackupDefect {
    * The backup in the chain that has the defect. If this is undefined, the text in `why` may still name that backup.
    */
   readonly link?: string
+  /** The incomplete backups of the chain, until kdr has read whether they lack records (candidate-contents.ts). */
+  readonly incompleteLinks?: readonly string[]
   /** The damaged file, if the error names one. */
   readonly file?: string | undefined
 }
@@ -50,8 +53,12 @@ export interface BackupCandidate {
   readonly isSavedCopy?: boolean
   /** The names of all backups that a restore reads, this one first. */
   readonly links: readonly string[]
-  /** Why the backup cannot be used, or null if its whole chain is complete. */
+  /** Why the backup cannot be used, or null if its chain has all records. */
   readonly defect: BackupDefect | null
+  /** The metadata that it lacks, in words. */
+  readonly lacks?: string
+  /** The records that a restore of it has, if kdr has counted them. */
+  readonly records?: number
 }
 
 const damagedDefect = (why: Message): BackupDefect => ({ kind: 'damaged', why })
@@ -71,14 +78,13 @@ const findChainDefect = (
     const why = broken.get(link.name)
     if (why !== undefined)
       return damagedDefect(isCandidateItself ? why : `it continues ${link.name}, which is corrupted: ${why}`)
-    const status = getBackupStatus(link)
-    if (isCandidateItself && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
-    const lack = isCandidateItself ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
-    // An incomplete backup is no defect if the next one has read everything that it lacked.
-    if (status === 'incomplete' && !isMendedBy(link, links[at - 1]))
-      return { kind: 'incomplete', why: advise`${lack}: ${kdr('backup', 'show', link.name)}` }
+    if (isCandidateItself && getBackupStatus(link) === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
   }
-  return null
+  // An incomplete backup is no defect if the next one has read everything that it lacked.
+  const incompleteLinks = links.flatMap((link, at) =>
+    link.status === 'complete' || isMendedBy(link, links[at - 1]) ? [] : link.name,
+  )
+  return incompleteLinks.length === 0 ? null : { kind: 'incomplete', why: 'it is incomplete', incompleteLinks }
 }
 
 /**
@@ -157,7 +163,7 @@ const DEFECT_BY_ERROR_CODE: Readonly<Partial<Record<ErrorCode, BackupDefect['kin
   'format-unknown': 'damaged',
   'object-archived': 'damaged',
 }
-const DEFECT_CODES = Object.keys(DEFECT_BY_ERROR_CODE) as readonly ErrorCode[]
+export const DEFECT_CODES = Object.keys(DEFECT_BY_ERROR_CODE) as readonly ErrorCode[]
 
 const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect | null => {
   const topics = manifest === undefined ? [] : listTopicsLeftOutOfBackup(manifest)
@@ -360,7 +366,8 @@ const omitBackupsAfterLoss = async ({ store, signal }: BackupSearch, own: readon
     const manifest = await readOwnManifest(store, candidate, signal)
     // An incomplete backup may have missed the records.
     if (
-      manifest?.status !== 'complete' ||
+      manifest === undefined ||
+      (manifest.status !== 'complete' && !lacksOnlyMetadata(manifest)) ||
       manifest.partitions.some(({ topic, end }) => isUserTopic(topic) && end !== '0')
     )
       return own.slice(at)

@@ -8,17 +8,9 @@
 // the cluster's regular backups.
 import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { PROTECT_NAME_PATTERN } from '../format/layout.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
-import { findFormerClusterId, getGeneration, isSavedCopy } from '../read/chain-ids.ts'
-import {
-  type BackupDamage,
-  type BackupListing,
-  findIncompleteLinks,
-  getOriginal,
-  linkBackups,
-  listChain,
-} from '../read/links.ts'
+import { findFormerClusterId, isSavedCopy } from '../read/chain-ids.ts'
+import { type BackupDamage, type BackupListing, findIncompleteLinks, getOriginal, linkBackups } from '../read/links.ts'
 
 /** Returns the time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
 export const parseBackupNameTime = (name: string): Instant => {
@@ -112,26 +104,4 @@ export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = 
     backup: (standIn !== undefined && links.isUsable(standIn.name) ? standIn : newest) ?? null,
     passedOver: [...later, ...unattributed].map(({ name }) => ({ name, why: reasons.get(name) ?? '' })).reverse(),
   }
-}
-
-/**
- * Returns the last backup of the chain that was active at `time`, if the chain of `latest` began after that time. The
- * later chain lacks the records that Kafka had deleted or compacted by its start.
- */
-export const findChainEndCovering = (
-  listing: BackupListing,
-  latest: BackupManifest,
-  time: Instant,
-): BackupManifest | undefined => {
-  const links = linkBackups(listing)
-  const hadChainBegun = (last: BackupManifest) =>
-    parseInstant((listChain(last, links)[0] as BackupManifest).date) <= time
-  if (hadChainBegun(latest)) return undefined
-  const usable = listClusterHistory(listing.backups, latest.cluster_id).filter(({ name }) => links.isUsable(name))
-  return (
-    Array.from(groupBy(usable.toReversed(), ({ chain }) => chain.id).values(), ([last]) => last as BackupManifest)
-      // A chain without a generation number may have only some topics, unless kdr protect has made it.
-      .filter((last) => getGeneration(last) > 0 || PROTECT_NAME_PATTERN.test(last.name))
-      .find((last) => parseInstant(last.date) >= time && hadChainBegun(last))
-  )
 }

@@ -1,16 +1,18 @@
 // Resolves the backup name `latest` to the newest readable backup of the right cluster. Also describes the later
 // backups that kdr had to skip, and the backups of other clusters in the store.
+
 import { compact, joinTruncated, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { findBackup, requireLatestBackup, scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
-import type { BackupListing } from '../read/links.ts'
+import { type BackupListing, linkBackups } from '../read/links.ts'
 import type { NotRestoredItem } from '../restore/options.ts'
 import { type BackupAfterReset, findBackupAfterReset } from './after-reset.ts'
 import { type BackupCriteria, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
-import { findChainEndCovering, type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
+import { type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
+import { findNewestWholeBackup } from './whole-cluster.ts'
 
 export interface TargetCluster extends Pick<BackupCriteria, 'endpoints' | 'command' | 'isOwn'> {
   readonly id: string | null
@@ -73,13 +75,22 @@ export const chooseLatest = async (
   const among = id === undefined ? listing.backups : listClusterHistory(listing.backups, id)
   const { backup: newest, passedOver } = requireLatestBackup(store.location, listing, among)
   const afterReset = await findBackupAfterReset(store, listing, newest, signal)
-  const backup = afterReset?.hasRecords === false ? afterReset.before : newest
   const { toTime = null } = request
+  const reachesTime = ({ date }: BackupManifest): boolean => toTime !== null && parseInstant(date) >= toTime
+  const backup = afterReset && (!afterReset.hasRecords || reachesTime(afterReset.before)) ? afterReset.before : newest
+  // A later backup of some topics must not limit a restore to a time that a backup of all topics reaches.
+  const { isUsable } = linkBackups(listing)
+  const upToBackup = toTime === null ? [] : among.slice(0, among.indexOf(backup) + 1)
+  const { whole } = await findNewestWholeBackup(
+    store,
+    upToBackup.filter((one) => one === backup || (reachesTime(one) && isUsable(one.name))),
+    signal,
+  )
 
   return {
-    backup: (toTime === null ? undefined : findChainEndCovering(listing, backup, toTime)) ?? backup,
+    backup: whole ?? backup,
     // The later backups do not matter if this one already reaches the requested time.
-    passedOver: toTime !== null && parseInstant(backup.date) >= toTime ? [] : passedOver,
+    passedOver: reachesTime(backup) ? [] : passedOver,
     listing,
     ...(afterReset !== null && { afterReset }),
     otherClusters: listPresentClusters(listing.backups)

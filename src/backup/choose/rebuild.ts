@@ -1,6 +1,7 @@
 // Chooses the backup to restore a lost cluster from, before the run begins. If the newest backup cannot be used, kdr
 // does not silently take an older one. It lists the others with the loss of each, and prints the command for the next
 // best. It does the same if a backup proves unreadable during the restore.
+
 import { compact } from '../../collections.ts'
 import { type ExitName, KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
@@ -8,6 +9,8 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { scanBackupStore } from '../read/catalog.ts'
+import { findBackupAfterReset } from './after-reset.ts'
+import { createContentsReader } from './candidate-contents.ts'
 import {
   type BackupCandidate,
   type BackupCriteria,
@@ -19,7 +22,6 @@ import {
   inspectCandidate,
   listRebuildCandidates,
 } from './candidates.ts'
-import { findChainEndCovering } from './history.ts'
 
 interface BackupChoice {
   /** The backup to restore, or null if there is none. */
@@ -66,7 +68,9 @@ const findNewestUsableBackup = async (
   const defectsByLink = new Map<string, BackupDefect>()
   const unusableChains = new Set<string | undefined>()
   let partialCount = 0
-  for (const candidate of all) {
+  const { judgeLacks } = createContentsReader(search.store, search.signal)
+  for (const listed of all) {
+    const candidate = await judgeLacks(listed)
     const knownDefect = candidate.defect ?? findInheritedDefect(candidate, defectsByLink)
     // A chain is identified by its first backup, which is the last name in `links`.
     const chain = candidate.links.at(-1)
@@ -75,7 +79,7 @@ const findNewestUsableBackup = async (
       (partialCount === MAX_PARTIAL_BACKUPS ||
         (unusableChains.size === MAX_UNUSABLE_CHAINS && !unusableChains.has(chain)))
     )
-      return { selected: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
+      return { selected: null, all: [...checked, ...all.slice(checked.length)], next: listed }
 
     const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
     const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
@@ -168,17 +172,14 @@ export class UnusableBackupError extends KdrError {
   }
 }
 
-/**
- * For a restore with --to-time, drops the backups that are newer than the chain that was being written at that time. If
- * that chain has a defect, nothing is dropped.
- */
-const skipLaterChains = async (search: BackupSearch, own: readonly BackupCandidate[]) => {
+/** For a restore to a time before a reset, drops the backups after it: they lack the cluster's ACLs and schemas. */
+const skipBackupsAfterReset = async (search: BackupSearch, own: readonly BackupCandidate[]) => {
   const { toTime } = search.criteria
   if (toTime === null) return own
   const listing = await scanBackupStore(search.store, search.signal)
   const latest = listing.backups.find(({ name }) => name === own[0]?.name)
-  const end = latest && findChainEndCovering(listing, latest, toTime)
-  const covering = own.find(({ name }) => name === end?.name)
+  const reset = latest && (await findBackupAfterReset(search.store, listing, latest, search.signal))
+  const covering = own.find(({ name, at }) => name === reset?.before.name && at >= toTime)
   const isIntact = covering !== undefined && (await inspectCandidate(search, covering)).defect === null
   return isIntact ? own.slice(own.indexOf(covering)) : own
 }
@@ -202,7 +203,7 @@ export const chooseRebuildBackup = async (
 
   const found = await findNewestUsableBackup(
     search,
-    await skipLaterChains(search, await filterOwnBackups(search, listed)),
+    await skipBackupsAfterReset(search, await filterOwnBackups(search, listed)),
   )
   const { selected, all } = found
   const newer = selected === null ? all : all.slice(0, all.indexOf(selected))
@@ -243,7 +244,8 @@ const chooseNamedBackup = async (
     })
 
   const isReadable = found.defect === null || found.defect.kind === 'incomplete'
-  const inspected = isReadable ? await inspectCandidate(search, found) : found
+  const { judgeLacks } = createContentsReader(search.store, search.signal)
+  const inspected = isReadable ? await inspectCandidate(search, await judgeLacks(found)) : found
   if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
     throw await buildUnusableBackupError(search, listed, inspected)
   return { selected: inspected, all: listed.map((each) => (each === found ? inspected : each)) }

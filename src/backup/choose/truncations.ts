@@ -22,7 +22,11 @@ interface TruncatedTopic {
 }
 
 /** Returns the manifest of a backup, or null if it cannot be read. */
-export const tryReadManifest = (store: BackupStoreReader, { name }: BackupManifest, signal: AbortSignal) =>
+export const tryReadManifest = (
+  store: BackupStoreReader,
+  { name }: Pick<BackupManifest, 'name'>,
+  signal: AbortSignal,
+) =>
   loadManifestPair(store, name, signal).then(
     ({ manifest }) => manifest,
     onCode(

@@ -81,3 +81,35 @@ export const decodeUnreadPart = (why: string) =>
   decodeIncomplete(why) === 'unread-groups'
     ? 'groups'
     : UNREAD_PART_REASONS.find(([, reason]) => why.startsWith(reason))?.[0]
+
+/** The reasons in `incomplete` that cost no record, by the part of the metadata that is missing. */
+const METADATA_REASONS = {
+  settings: /^kdr could not read the settings of (\S+): /,
+  inheritedSettings: /^kdr could not read the settings that \S+ inherits: /,
+  acls: /^kdr could not read ACLs: /,
+  quotas: /^kdr could not read quotas: /,
+  scramUsers: /^kdr could not read SCRAM users: /,
+  brokerSettings: /^kdr could not read the settings of the brokers: /,
+  clientSettings: /^kdr could not read the settings of groups and client metrics: /,
+  delegationTokens: /^kdr could not read delegation tokens: /,
+  schemas: /^(?:kdr could not read the )?schemas: /,
+  groups: /^(?:consumer groups or their offsets may be missing|kdr could not read the offsets of group (.*?)): /,
+  shareGroups: /^kdr could not read the (?:share groups|offsets of share group (.*?)): /,
+} as const
+
+export type MetadataPart = keyof typeof METADATA_REASONS
+
+export interface MetadataLack {
+  readonly part: MetadataPart
+  /** The topic or group, if the part is missing for only one. */
+  readonly name: string | undefined
+}
+
+/** Returns the metadata that a reason in `incomplete` stands for, or null if the backup may lack records. */
+export const decodeMetadataLack = (why: string): MetadataLack | null => {
+  for (const [part, pattern] of Object.entries(METADATA_REASONS)) {
+    const found = pattern.exec(why)
+    if (found !== null) return { part: part as MetadataPart, name: found[1] }
+  }
+  return null
+}

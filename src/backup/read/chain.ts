@@ -137,7 +137,11 @@ export const findChainRoute = async (
 /** Marks an incomplete archive as complete, if its child has everything that it lacked. */
 const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArchive =>
   isMendedBy(archive.manifest, child.manifest)
-    ? { ...archive, manifest: { ...archive.manifest, status: 'complete', incomplete: [] } }
+    ? {
+        ...archive,
+        mended: archive.manifest.incomplete,
+        manifest: { ...archive.manifest, status: 'complete', incomplete: [] },
+      }
     : archive
 
 /** The most archives to open at once. A chain of kdr protect has a hundred, and each takes several requests. */

@@ -156,6 +156,8 @@ export const readArchiveManifestInRange = async (
 
 /** An opened archive. It was written by kdr, or by its predecessor kafka-backup-script.sh. */
 export interface BackupArchive {
+  /** What the archive lacks by itself, if its manifest counts as complete because the next backup has all of that. */
+  readonly mended?: readonly string[]
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
   /**

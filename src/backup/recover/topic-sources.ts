@@ -16,9 +16,9 @@ import { hours, type Instant, parseInstant } from '../../units.ts'
 import { findClusterBackup } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { readCutTime } from '../moment/rewind.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { readCutTime } from '../restore/point-in-time.ts'
 import { type FirstRecord, hasAnyRecord, readFirstRecords } from './compare-records.ts'
 import {
   createKeyLookup,

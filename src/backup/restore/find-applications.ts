@@ -3,10 +3,10 @@
 
 import { mapConcurrently } from '../../ports/async.ts'
 import { type BackupMetadata, type GroupBackup, listGroupsWithOffsets, type TopicBackup } from '../format/manifest.ts'
+import { isStreamsTopic } from '../moment/rewind.ts'
 import { isChangelogTopic } from '../topic-selection.ts'
 import { readBackupRecord } from './checkpoint.ts'
 import type { RestoreChain } from './options.ts'
-import { isStreamsTopic } from './point-in-time.ts'
 import { listStoredPartitions } from './stored-partitions.ts'
 
 /**

@@ -8,6 +8,7 @@ import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
+import type { MetadataPart } from '../format/stored-reasons.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
@@ -27,7 +28,9 @@ export interface RestoreOptions {
   readonly topicPrefix: string | null
   /** Restores only records up to this time. */
   readonly toTime: Instant | null
-  /** A backup of an earlier chain, if some topics cannot be restored to `toTime` from this one. */
+  /** The other backups that the restore reads. A run without this field follows the rules of kdr 0.6.0. */
+  readonly sources?: RestoreSources
+  /** Only in runs of kdr 0.6.0 and older: a backup of an earlier chain, from which some topics come. */
   readonly earlier?: string
   /** What to do with topics that already have records: refuse the restore, or delete and recreate them. */
   readonly existing: 'refuse' | 'recreate'
@@ -78,6 +81,28 @@ export interface RestoreOptions {
   readonly pods?: RestorePodOptions
 }
 
+export interface RestoreSources {
+  /** The last backup of the chain that was active at `toTime`, if the restore has that option. */
+  readonly active?: string
+  /** The last backup of the chain that continues it, if the active chain ends before `toTime`. */
+  readonly next?: string
+  /** Why kdr cannot use the backups from right before `toTime`. */
+  readonly unusable?: string
+  /** The backups of other chains that have metadata which these lack, oldest first. */
+  readonly lenders: readonly string[]
+  /** kdr judges by this time which records would expire, so that a resume chooses the same settings. */
+  readonly chosenAt: Instant
+}
+
+/** A part of the metadata that the restored backup lacks. */
+export interface BorrowedPart {
+  readonly part: MetadataPart
+  /** The topics or groups. The list is empty for the whole part. */
+  readonly names: readonly string[]
+  /** The backup that supplies the part, or null if none has it. */
+  readonly from: { readonly name: string; readonly date: string } | null
+}
+
 /** How fast one restore has loaded its records, without --rate and without a pause. */
 export interface MeasuredLoad {
   readonly run: string
@@ -108,7 +133,7 @@ export interface RestorePodOptions {
 }
 
 /** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
-type StoreOption = 'store' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
+type StoreOption = 'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
 type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery'
 
 // Every other option needs a row in the table of flags.
@@ -140,6 +165,9 @@ export interface ChosenBackup {
   /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
   readonly lossy: string | null
   readonly date: string
+  readonly borrowed: readonly BorrowedPart[]
+  /** The topics whose compaction kdr postpones, because their settings are borrowed. */
+  readonly postponed: readonly string[]
   /** What the backup was made of. Null if kdr 0.5.0 or older has chosen it. */
   readonly scope: 'cluster' | 'some-topics' | 'saved-copy' | null
 }
@@ -152,11 +180,6 @@ export interface RewoundTopics {
   readonly name: string
   readonly date: string
   readonly topics: readonly string[]
-  /**
-   * Whether the topics have transactions or application state, so that the offsets of all groups must come from that
-   * archive too. If false, the topics come from there because they were deleted later.
-   */
-  readonly stateful: boolean
   /** The number of their records from before `toTime` that only later archives have. */
   readonly skippedRecords: number
   /**
@@ -199,10 +222,23 @@ export interface RestoreChain {
   readonly archives: readonly RestoreArchive[]
   /** What the backup lacks if it is an archive of kafka-backup-script.sh, or null for a backup of kdr. */
   readonly lossy: string | null
-  /** The topics that come from an earlier archive because of `toTime` (see point-in-time.ts). */
-  readonly rewound?: readonly RewoundTopics[]
+  /** The topics that come from an earlier archive because of `toTime` (see moment/rewind.ts). */
+  readonly rewound?: RewoundTopics
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
   readonly unrewound?: readonly string[]
+  readonly moment?: {
+    /** The records of that moment that may be missing. Each item makes the restore incomplete. */
+    readonly missing: readonly NotRestoredItem[]
+    /** The records after the last backup, if the moment is later. */
+    readonly afterLastBackup: NotRestoredItem | null
+    /** What may differ from that moment without costing a record. */
+    readonly differences: readonly NotRestoredItem[]
+  }
+  readonly borrowed?: readonly BorrowedPart[]
+  /** The topics whose settings are from another time than their records, so that they must delete none unasked. */
+  readonly unprovenSettings?: ReadonlySet<string>
+  /** Those of them whose compaction is postponed. */
+  readonly postponed?: readonly string[]
   /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
   readonly deleted?: DeletedRecords
   /** The check to run before the first change. It is missing if opening the chain has already read its records. */
@@ -236,8 +272,17 @@ export const adviseOnForeignRecords = (): Message =>
 /**
  * Returns the command that turns retention on again for all topics on which the restore of this backup has left it off.
  */
-export const formatRetentionCommand = (options: Pick<RestoreOptions, 'name' | 'toTime'>): Message =>
-  kdr('backup', 'restore', options.name, 'retention', ...formatRestoreFlag(options, 'toTime'))
+export const formatRetentionCommand = (
+  options: Pick<RestoreOptions, 'name' | 'toTime'> & Partial<RestoreOptions>,
+): Message =>
+  kdr(
+    'backup',
+    'restore',
+    options.name,
+    'retention',
+    ...formatRestoreFlag(options, 'toTime'),
+    ...formatRestoreFlag(options, 'topicPrefix'),
+  )
 
 /** Returns the command that restores these topics from the same backup, and with the same choices. */
 export const formatRestoreOfTopics = (

@@ -34,6 +34,7 @@ import {
   type ExpiringRecords,
   findExpiringRecords,
   pickPortableConfigs,
+  UNLIMITED_RETENTION,
 } from './topic-configs.ts'
 
 export interface TopicRestorePlan {
@@ -153,6 +154,8 @@ interface RestorePlanInput extends RestoreCostInput {
   readonly emptyTopics: ReadonlySet<string>
   /** Whether kdr must leave retention off on topics whose restored records would expire, until the operator agrees. */
   readonly keepOld: boolean
+  /** The source topics for which that holds even without `keepOld`, because their settings are from another time. */
+  readonly unprovenSettings?: ReadonlySet<string> | undefined
   /**
    * Returns whether a topic gets its retention from a Kubernetes resource, such as Strimzi's KafkaTopic, and not from
    * the backup.
@@ -359,6 +362,12 @@ export const describeUnsavedRecords = (topics: readonly TopicRestorePlan[]): Mes
       that this restore does not bring back; ${kdr('recover', 'topic', first.target)} saves them first`
 }
 
+/** Returns the settings for a topic whose own are unknown. A Schema Registry starts only on a compacted topic. */
+const buildKeepAllConfigs = ({ internal }: TopicToRestore['source']) => ({
+  ...UNLIMITED_RETENTION,
+  'cleanup.policy': internal ? 'compact' : 'delete',
+})
+
 /** Plans one topic, and adds to `notRestored` what it cannot get back. */
 const planTopic = (
   input: RestorePlanInput,
@@ -387,7 +396,8 @@ const planTopic = (
     notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
 
   // A topic that does not keep its own settings gets those of the backup.
-  const overrides = existingOverrides === null ? (source.configs ?? {}) : Object.fromEntries(existingOverrides)
+  const overrides =
+    existingOverrides === null ? (source.configs ?? buildKeepAllConfigs(source)) : Object.fromEntries(existingOverrides)
   const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
   const fitted = input.fit?.topics.get(name)
   notRestored.push(...final.notRestored, ...(fitted?.notRestored ?? []))
@@ -464,19 +474,22 @@ const findExpiringByTopic = (
     return found.records === 0 ? [] : [{ topic: target, ...found }]
   })
 
+const keepsOldRecords = ({ keepOld, unprovenSettings, options }: RestorePlanInput, target: string): boolean =>
+  keepOld || unprovenSettings?.has(target.slice(options.topicPrefix?.length ?? 0)) === true
+
 /** Returns a note for each topic whose restored records exceed its retention. */
 const formatExpiryNotes = (
-  { contents, keepOld, isDeclared }: RestorePlanInput,
+  input: RestorePlanInput,
   topics: readonly TopicRestorePlan[],
   expiring: RestorePlan['beyond'],
 ): readonly string[] => {
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
-  const defaults = getBrokerDefaults(contents)
+  const defaults = getBrokerDefaults(input.contents)
   return expiring.map(({ topic, records }) => {
     const limits = describeRetention(settings.get(topic) ?? {}, defaults)
     const limitSuffix = limits === '' ? '' : ` of ${limits}`
     const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
-    return keepOld || isDeclared?.(topic)
+    return keepsOldRecords(input, topic) || input.isDeclared?.(topic)
       ? `${message}: kdr keeps them until you agree that they expire`
       : `${message}: Kafka deletes them soon after the restore`
   })
@@ -655,7 +668,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       earlier: NO_EARLIER_LOADS,
       topics,
       partitions,
-      beyond: input.keepOld ? expiring : [],
+      beyond: expiring.filter(({ topic }) => keepsOldRecords(input, topic)),
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
       notRestored: [...notRestored, ...otherCounts, ...deletedSinceRestore, ...shortened],

@@ -1,9 +1,11 @@
 // Handles the records in a chain that retention or DeleteRecords has since removed from Kafka. A restore brings them
 // back, because a wrong retention is a disaster too. This file counts them, and hides them from a restore with
 // --retained-only.
+
 import { joinTruncated, sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
 import { formatBytes, parseInstant, plural } from '../../units.ts'
 import { trimBatch } from '../create/batches.ts'
 import type { ArchiveSegment, PartitionBackup } from '../format/manifest.ts'
@@ -42,6 +44,8 @@ const readFrom = (stored: StoredSegment, from: bigint, signal: AbortSignal): Pro
         .map((batch) => batch.bytes),
     ),
   )
+
+const PARALLEL_CUTS = 8
 
 interface LogStartCut {
   readonly logStart: bigint
@@ -111,6 +115,24 @@ const cutArchive = (archive: RestoreArchive, cuts: PartitionMap<LogStartCut> | u
       return { ...metadata, groups }
     },
   }
+}
+
+/** Returns a view of the archive without the records before these offsets. It reads the segments that they divide. */
+export const omitRecordsBefore = async (
+  archive: RestoreArchive,
+  offsets: PartitionMap<bigint>,
+  signal: AbortSignal,
+): Promise<RestoreArchive> => {
+  if ([...offsets.values()].length === 0) return archive
+  const cuts = new PartitionMap<LogStartCut>()
+  await forEachConcurrently(archive.manifest.partitions, PARALLEL_CUTS, async (partition) => {
+    const from = offsets.get(partition)
+    if (from === undefined) return
+    const segment = partition.segments.find((one) => BigInt(one.baseOffset) < from && BigInt(one.lastOffset) >= from)
+    const rest = segment && (await measureRest({ archive, partition, segment }, from, signal))
+    cuts.set(partition, { logStart: from, rest })
+  })
+  return cutArchive(archive, cuts)
 }
 
 /**

@@ -3,7 +3,7 @@
 // All functions are pure.
 
 import { groupBy, pushToGroup, unique } from '../../collections.ts'
-import { isStreamsTopic } from './point-in-time.ts'
+import { isStreamsTopic } from '../moment/rewind.ts'
 
 export interface GroupTopics {
   readonly group: string

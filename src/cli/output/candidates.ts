@@ -1,15 +1,14 @@
 // Prints the backups from which a lost cluster could be rebuilt.
+import { MAX_CANDIDATE_ROWS } from '../../backup/choose/candidate-contents.ts'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from '../../backup/choose/candidates.ts'
 import { computeBackupLossWindow } from '../../backup/choose/rebuild.ts'
-import { compact } from '../../collections.ts'
+import { compact, groupBy, joinTruncatedBy } from '../../collections.ts'
 import type { Message } from '../../message.ts'
 import { advise, kdr, spellCommands } from '../../model/advice.ts'
 import { formatDuration, formatInstant, type Instant, type Millis } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import type { AdviceLayout } from './next.ts'
 import { formatTable, measureColumns, wrapText } from './text.ts'
-
-const MAX_CANDIDATE_ROWS = 8
 
 const DEFECT_LABELS: Readonly<Record<BackupDefect['kind'], string>> = {
   incomplete: 'INCOMPLETE',
@@ -36,12 +35,14 @@ export const formatCandidateTable = (
   const shown = all.slice(0, MAX_CANDIDATE_ROWS)
   const rows = shown.map((candidate) => {
     const loss = getLossWindow(candidate)
-    const state = candidate.defect === null ? 'complete' : DEFECT_LABELS[candidate.defect.kind]
+    const usable = candidate.lacks === undefined ? 'complete' : 'all records'
+    const state = candidate.defect === null ? usable : DEFECT_LABELS[candidate.defect.kind]
     return [
       candidate.name,
       formatCandidateDate(candidate.at),
       Number.isNaN(loss) ? '?' : formatDuration(loss),
-      candidate === selected ? `${state}, selected` : state,
+      String(candidate.records ?? '?'),
+      candidate.name === selected?.name ? `${state}, selected` : state,
     ]
   })
 
@@ -52,8 +53,14 @@ export const formatCandidateTable = (
       : wrapText(`${name}: ${spellCommands(defect.why, selection)}`, columns, '  ', '    '),
   )
 
+  const lacking = [...groupBy(shown, ({ lacks }) => lacks)].flatMap(([lacks, same]) =>
+    lacks === undefined
+      ? []
+      : wrapText(`${joinTruncatedBy(same, ({ name }) => name, 1)}: without ${lacks}`, columns, '  ', '    '),
+  )
+
   const hiddenCount = all.length - shown.length
-  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows].map((row) =>
+  const cells = [['BACKUP', 'DATE (UTC)', 'LOSES', 'RECORDS', 'STATE'], ...rows].map((row) =>
     selected === null ? row : row.toSpliced(2, 1),
   )
   // If the table is too wide, drop the date column: most names contain their date.
@@ -63,9 +70,15 @@ export const formatCandidateTable = (
 
   return compact([
     ...(table ??
-      rows.flatMap(([name, , loss, state]) =>
-        wrapText(`${name}: ${state}${selected === null ? `; loses ${loss}` : ''}`, columns, '', '  '),
+      rows.flatMap(([name, , loss, records, state]) =>
+        wrapText(
+          `${name}: ${state}; ${records} records${selected === null ? `; loses ${loss}` : ''}`,
+          columns,
+          '',
+          '  ',
+        ),
       )),
+    ...lacking,
     ...defects,
     hiddenCount > 0 && advise`and ${hiddenCount} older: ${kdr('backup', 'list')}`,
   ])

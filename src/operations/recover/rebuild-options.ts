@@ -4,9 +4,12 @@
 // The options name the exact backup, so that a resumed run restores the same one even if `latest` has changed. The
 // deployment is the manifests or compose files from which the cluster is built. With `--gone`, the operator declares
 // that nodes or directories are lost for good. "The old script" is the shell script that made backups before kdr.
+
 import { basename, resolve } from 'node:path'
+import { createContentsReader } from '../../backup/choose/candidate-contents.ts'
 import { withRebuildOmissions } from '../../backup/choose/omissions.ts'
 import { chooseRebuildBackup, UnusableBackupError } from '../../backup/choose/rebuild.ts'
+import { withSources } from '../../backup/choose/sources.ts'
 import { METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
@@ -60,17 +63,18 @@ const pinBackup = async (
     const name =
       given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
     const criteria = await buildBackupCriteria(ports, world, chosen, { name, toTime: restore.toTime, lost })
+    const { describeRows } = createContentsReader(store, signal)
     try {
       const keyring = await chosen.loadKeyring()
       const { selected, all } = await chooseRebuildBackup(store, criteria, keyring, signal)
-      ports.showCandidates(lost ? all : compact([selected]), selected, criteria)
+      ports.showCandidates(await describeRows(lost ? all : compact([selected])), selected, criteria)
 
       const deleted = await lookForDeletedBackups(store, signal)
       if (deleted !== null) ports.note(`note: ${describeDeletedBackups(deleted)}`)
       if (deleted?.undelete) ports.note(deleted.undelete.command, true)
       if (selected === null) return NO_BACKUP
 
-      const options: RestoreOptions = {
+      const named: RestoreOptions = {
         ...choices,
         name: selected.name,
         toTime: criteria.toTime,
@@ -80,10 +84,12 @@ const pinBackup = async (
         measuredLoads: await readMeasuredLoads(ports, chosen),
       }
 
+      const options = await withSources({ store, keyring }, named, criteria.now, signal)
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
       return { backup, backupOf: selected.clusterId }
     } catch (error) {
-      if (error instanceof UnusableBackupError && lost) ports.showCandidates(error.all, null, criteria)
+      if (error instanceof UnusableBackupError && lost)
+        ports.showCandidates(await describeRows(error.all), null, criteria)
       throw error
     }
   })

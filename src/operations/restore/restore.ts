@@ -1,7 +1,8 @@
 // The operation `restore`: chooses a backup, and restores it into a running cluster.
-import { withEarlierChain } from '../../backup/choose/earlier-chain.ts'
+
 import { chooseLatest, describeBackupAfterReset } from '../../backup/choose/latest.ts'
 import { withOmissions } from '../../backup/choose/omissions.ts'
+import { withSources } from '../../backup/choose/sources.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -60,11 +61,8 @@ export const chooseRestoreOptions = async (
     if (damage !== null) ports.note(`note: ${damage}`)
     if (!isCoordinator) return { ...stored, name }
 
-    // Add an earlier backup if the time to restore needs one, and the topics that `latest` lacks.
-    const { openArchiveSource } = await import('../../backup/restore/archive-source.ts')
     const keyring = await chosen.loadKeyring()
-    const source = openArchiveSource(store, keyring, ports.localState.clock, { dryRun: true })
-    const options = await withEarlierChain(store, source, { ...stored, name }, signal)
+    const options = await withSources({ store, keyring }, { ...stored, name }, ports.localState.clock.now(), signal)
     return latest === null ? options : withOmissions({ store, keyring }, latest, options, signal)
   })
 }

@@ -320,7 +320,7 @@ const wireRestore = (
       noteDeferredTopics(restore),
       waitForOperators(result),
       verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
-      reportRestore(result, stages.groups, (saved, now) => [
+      reportRestore({ ...result, asksForRetention: true }, stages.groups, (saved, now) => [
         ...listUnrestoredUsers(saved, now),
         ...listUnrestoredSettings(saved, now),
       ]),

@@ -1,20 +1,16 @@
 // Finds the applications whose restored topics may be inconsistent, because they do not all show the old cluster at the
 // same moment. Also lists what the operator still has to do for applications with state, such as Kafka Streams.
+
+import { findTransactionalTopics, hasConsistentCut } from '../../backup/moment/rewind.ts'
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
-import { findTransactionalTopics, hasConsistentCut } from '../../backup/restore/point-in-time.ts'
 import { isChangelogTopic } from '../../backup/topic-selection.ts'
-import { compact, sumBy } from '../../collections.ts'
+import { compact } from '../../collections.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 
 interface RestoreConsistency {
   /** The applications and topics that may be inconsistent. Each makes the restore incomplete. */
   readonly inconsistent: readonly string[]
-  /**
-   * How many records from before --to-time cannot be restored, because the backup of that time has been merged with
-   * later ones.
-   */
-  readonly mergedAway: number
   /** The report's items for these applications, with further warnings. */
   readonly notRestored: readonly NotRestoredItem[]
 }
@@ -27,13 +23,11 @@ const NO_EARLIER_BACKUP_REASON =
  * Describes "rewound" topics: with --to-time, these come from an earlier backup than the others, and so lack its later
  * records.
  */
-const describeRewind = ({ name, date, topics, stateful, skippedRecords }: RewoundTopics): NotRestoredItem => ({
+const describeRewind = ({ name, date, topics, skippedRecords }: RewoundTopics): NotRestoredItem => ({
   what:
     `records of ${joinTruncated(topics)} after ${date}` +
     (skippedRecords === 0 ? '' : ` (${skippedRecords} of them before --to-time)`),
-  why: stateful
-    ? `timestamps cannot cut transactions or state, so these topics and all groups come from ${name}, before --to-time`
-    : `these topics were deleted since: kdr restores them from their last backup, ${name}`,
+  why: `timestamps cannot cut transactions or state, so these topics and all groups come from ${name}, before --to-time`,
 })
 
 const describeOlderArchive = (topics: readonly string[]): NotRestoredItem => ({
@@ -65,7 +59,7 @@ export const listOpenState = (
 
 /** Judges whether the planned topics of this backup chain form a consistent state. */
 export const judgeRestoreConsistency = async (
-  { archives, lossy, rewound = [], unrewound = [] }: RestoreChain,
+  { archives, lossy, moment, rewound, unrewound = [] }: RestoreChain,
   plan: RestorePlan,
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
@@ -74,8 +68,7 @@ export const judgeRestoreConsistency = async (
   // Topics with transactions or state come from the newest archive, unless --to-time has taken them back to an earlier
   // one. That archive has a "consistent cut" if kdr has checked that it splits no transaction. An older kdr did not
   // check that. A `lossy` archive is from the backup script that kdr replaces.
-  const stateBackupName = rewound.find(({ stateful }) => stateful)?.name
-  const stateArchive = archives.find(({ manifest }) => manifest.name === stateBackupName) ?? archives.at(-1)
+  const stateArchive = archives.find(({ manifest }) => manifest.name === rewound?.name) ?? archives.at(-1)
   const uncheckedTopics =
     stateArchive === undefined || lossy !== null || hasConsistentCut(stateArchive)
       ? []
@@ -89,9 +82,11 @@ export const judgeRestoreConsistency = async (
 
   return {
     inconsistent: inconsistencies.map(({ what }) => what),
-    mergedAway: sumBy(rewound, ({ isMerged, skippedRecords }) => (isMerged ? skippedRecords : 0)),
     notRestored: compact([
-      ...rewound.map(describeRewind),
+      ...(moment?.missing ?? []),
+      moment?.afterLastBackup,
+      rewound && describeRewind(rewound),
+      ...(moment?.differences ?? []),
       uncheckedTopics.length > 0 && describeOlderArchive(uncheckedTopics),
       ...listOpenState([...restored], inconsistencies, 'it may be newer than the backup'),
     ]),

@@ -86,6 +86,8 @@ export interface RestoreContext {
    * users' configuration refer to them.
    */
   readonly idPrefix?: StageIdPrefix
+  /** Set in a rebuild, which ends with a question about the retention that it has suspended. */
+  readonly asksForRetention?: true
   /** The safety measures for every step that creates, deletes or loads something. */
   readonly protection?: WriteProtection | undefined
 }
@@ -113,7 +115,7 @@ export const protectStep = <T>({ protection }: Pick<RestoreContext, 'protection'
 export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptions) => RestoreContext['open']) => {
   const opened = new Map<string, Promise<RestoreChain>>()
   return (options) => (world, signal, chosen) => {
-    const key = JSON.stringify(pick(options, [...RECORD_OPTIONS, 'earlier', 'topics']))
+    const key = JSON.stringify(pick(options, [...RECORD_OPTIONS, 'sources', 'earlier', 'topics']))
     const cached = opened.get(key)
     if (cached !== undefined) return cached
 
@@ -161,7 +163,7 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
  * to a point in time needs identical archives, because a merge may change the moment that it goes back to.
  */
 export const hasSameArchives = (
-  chain: Pick<RestoreChain, 'archives' | 'rewound' | 'unrewound'>,
+  chain: Pick<RestoreChain, 'archives' | 'moment' | 'rewound' | 'unrewound'>,
   archives: ChosenBackup['archives'],
 ): boolean => {
   const manifests = chain.archives.map(({ backupManifest }) => backupManifest)
@@ -169,9 +171,8 @@ export const hasSameArchives = (
   const isIdentical =
     manifests.length === archives.length && manifests.every((one, at) => one.manifest.sha256 === archives[at]?.sha256)
 
-  // `rewound` and `unrewound` are set only in a restore to a point in time.
-  if (isIdentical || first === undefined || last === undefined || (chain.rewound ?? chain.unrewound) !== undefined)
-    return isIdentical
+  const isToTime = (chain.moment ?? chain.rewound ?? chain.unrewound) !== undefined
+  if (isIdentical || first === undefined || last === undefined || isToTime) return isIdentical
 
   // A merged archive records the digests of the backups that it replaces. Any of these identifies the chain's end.
   const endDigests = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])

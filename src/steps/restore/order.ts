@@ -2,11 +2,11 @@
 // about clients: which topics the restore's fence protects, and which belong to Kafka Streams or Kafka Connect.
 
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { findTransactionalTopics } from '../../backup/moment/rewind.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { findTopicCopies } from '../../backup/recover/client-writes.ts'
 import { adviseOnCopy, listAbandonedCopies, type NamedCopy } from '../../backup/recover/saved-copies.ts'
 import { findConnectOffsetTopics, listStreamsGroups } from '../../backup/restore/find-applications.ts'
-import { findTransactionalTopics } from '../../backup/restore/point-in-time.ts'
 import { LOAD_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { listDelayedGroups, orderTopics, type TopicOrder } from '../../backup/restore/topic-order.ts'
 import { createTopicMatcher } from '../../backup/topic-selection.ts'

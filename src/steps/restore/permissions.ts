@@ -3,6 +3,7 @@
 // them.
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
+import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import {
   buildKafkaAclsArgs,
   describeAclGrant,
@@ -151,6 +152,11 @@ const listNewAcls = (_: Survey, { names }: MissingNamesTarget): readonly string[
     names.length > MAX_LISTED_ACLS && `and ${plural(names.length - MAX_LISTED_ACLS, 'more ACL')}`,
   ])
 
+const warnOfBorrowedAcls = ({ chosen }: RestoreContext): readonly string[] =>
+  describeBorrowedParts(chosen.value().borrowed.filter(({ part }) => part === 'acls')).map(
+    (origin) => `${origin}: an ACL that was removed since then comes back`,
+  )
+
 export const restoreAcls = (restore: RestoreContext): Step =>
   createMissingAcls(
     async (world, signal) => {
@@ -158,7 +164,13 @@ export const restoreAcls = (restore: RestoreContext): Step =>
       const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, signal)).acls)
       return selected.length === 0 ? 'the backup has no ACLs to restore' : selected
     },
-    { protection: restore.protection, ...(!restoresData(restore) && { warnings: listNewAcls }) },
+    {
+      protection: restore.protection,
+      warnings: (now, target) => [
+        ...warnOfBorrowedAcls(restore),
+        ...(restoresData(restore) ? [] : listNewAcls(now, target)),
+      ],
+    },
   )
 
 /** Predicts which of this access a user operator will remove. Returns null without such an operator or any access. */

@@ -1,8 +1,10 @@
 // The first two steps of a restore, which find every obstacle before anything is created:
 // 1. `chooseBackupChain` opens the full backup and its incremental backups, and checks them.
 // 2. `checkRestoreTarget` compares the backup with the cluster, and plans exactly what the restore will do.
+
 import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
+import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
 import {
@@ -129,16 +131,18 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
             sha256: backupManifest.manifest.sha256,
           })),
           status: archives.every(({ manifest }) => manifest.status === 'complete')
-            ? getBackupStatus(newest.backupManifest)
+            ? getBackupStatus({ status: 'complete', topics: newest.manifest.topics_count })
             : 'incomplete',
           incomplete: incompleteReasons,
           lossy,
           date: newest.manifest.backup_date,
+          borrowed: chain.borrowed ?? [],
+          postponed: chain.postponed ?? [],
           scope: getBackupScope(newest.manifest),
         },
       }
     },
-    migrate: (journalled) => ({ scope: null, ...journalled }),
+    migrate: (journalled) => ({ scope: null, borrowed: [], postponed: [], ...journalled }),
     preview: ({ archives }) =>
       options.isTopicRecovery
         ? 'write their digest to the journal'
@@ -146,13 +150,14 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
             sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
             commands: [formatShowCommand(options)],
           },
-    brief: ({ archives, status, incomplete, lossy }) =>
-      status === 'complete' && incomplete.length === 0 && lossy === null
+    brief: ({ archives, status, incomplete, lossy, borrowed }) =>
+      status === 'complete' && incomplete.length + borrowed.length === 0 && lossy === null
         ? `${archives.at(-1)?.name} is complete (${plural(archives.length, 'archive')})`
         : undefined,
-    summary: ({ archives, status, date, incomplete, lossy }) =>
+    summary: ({ archives, status, date, incomplete, lossy, borrowed }) =>
       compact([
-        `${plural(archives.length, 'archive')}, taken ${date}, ${status}`,
+        `${plural(archives.length, 'archive')}, taken ${date}, ${status === 'complete' && borrowed.length > 0 ? 'with all records' : status}`,
+        ...describeBorrowedParts(borrowed),
         ...incomplete.slice(0, 3),
         lossy !== null && `LOSSY: ${lossy}`,
       ]).join('; '),
@@ -422,7 +427,7 @@ export const resolveRestorePlan = async (
   if (unmatchedGlobs.length > 0)
     return {
       blocked: compact([
-        `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
+        `the backup has no topic ${unmatchedGlobs.join(' or ')}${chain.moment === undefined ? '' : ' at --to-time'}`,
         metadata.excludedTopics &&
           `it leaves out the records of ${joinTruncated(metadata.excludedTopics.map(({ name }) => name))} on purpose`,
       ]).join('; '),
@@ -526,6 +531,7 @@ export const resolveRestorePlan = async (
     savedFirst: new Set(isRebuild ? [] : loads.earlier.unknownOrigin.map(({ topic }) => topic)),
     // After a rebuild, retention stays suspended where restored records would otherwise expire at once.
     keepOld: getRebuiltContents !== null && !options.restoreRetention,
+    unprovenSettings: options.restoreRetention ? undefined : chain.unprovenSettings,
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
 

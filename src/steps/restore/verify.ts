@@ -74,6 +74,7 @@ import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
+import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { restoresSchemas } from './schemas.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
@@ -439,7 +440,8 @@ export const reportRestore = (
       )
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
-      const consistency = await judgeRestoreConsistency(await openChosenChain(restore, world, signal), plan, signal)
+      const chain = await openChosenChain(restore, world, signal)
+      const consistency = await judgeRestoreConsistency(chain, plan, signal)
       const shareGroups = listUnrestoredShareGroups(now, groupPlan.value())
       const settings = await listUnrestoredClientSettings(restore, world)
       const operatorChanges = listOperatorChanges(restore, now)
@@ -459,10 +461,7 @@ export const reportRestore = (
           }),
         consistency.inconsistent.length > 0 &&
           shortfall('inconsistent', `${joinTruncated(consistency.inconsistent)} may be inconsistent`),
-        consistency.mergedAway > 0 &&
-          shortfall('not-restored', `not restored: ${plural(consistency.mergedAway, 'record')} before --to-time`, {
-            records: consistency.mergedAway,
-          }),
+        ...listStateShortfalls(chain, world.hasSettled('accept-loss')),
         groupsBehind.length > 0 &&
           shortfall('not-restored', `not restored: the offsets of ${joinTruncated(groupsBehind)}`),
         ...[...undone, ...shareGroups, ...settings.lost, ...(restore.options.earlierTopics ?? [])].map(({ what }) =>
@@ -491,6 +490,7 @@ export const reportRestore = (
           ...undone,
           ...operatorChanges.changed,
           ...consistency.notRestored,
+          ...listUnsavedParts(chain),
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
           ...(restoresMetadata(restore)
@@ -511,6 +511,7 @@ export const reportRestore = (
       return { target: { ...report, shortfalls } }
     },
     shortfalls: (_, { shortfalls }) => shortfalls,
+    followUps: () => listStateFollowUps(restore),
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
     summary: ({ records, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`

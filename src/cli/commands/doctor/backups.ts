@@ -56,6 +56,11 @@ const checkNewestBackup = async (
       kdr('backup', 'create'),
     )
   }
+  if (selected.lacks !== undefined)
+    return BACKUP.fail(
+      `the newest backup, ${selected.name}, lacks ${selected.lacks}`,
+      kdr('backup', 'show', selected.name),
+    )
 
   const loss = computeBackupLossWindow(selected, criteria)
   const rpo = world.settings.objectives?.['complete-loss']?.rpoWindow ?? RPO_TARGET_MS

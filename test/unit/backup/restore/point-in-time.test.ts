@@ -7,7 +7,7 @@ import {
   ProcessLife,
   VirtualTime,
 } from '../../../../src/adapters/simulated/clock.ts'
-import { withEarlierChain } from '../../../../src/backup/choose/earlier-chain.ts'
+import { withSources } from '../../../../src/backup/choose/sources.ts'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import { CUT_ENTRY_PATH } from '../../../../src/backup/format/layout.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
@@ -104,7 +104,7 @@ const judge = (chain: RestoreChain) => {
 
 /** The records of each topic before they are filtered by time, and the offset of the group. */
 const restore = async (name: string, toTime: number) => {
-  const options = await withEarlierChain(store, source, optionsOf(name, toTime), NO_ABORT)
+  const options = await withSources({ store, keyring: null }, optionsOf(name, toTime), clock.now(), NO_ABORT)
   const chain = await openRestoreChain((one) => source.open(one, () => {}, NO_ABORT), options, [], NO_ABORT)
   const { manifest, metadata: readMetadata } = chain.archives.at(-1) as RestoreArchive
   const metadata = await readMetadata(NO_ABORT)
@@ -129,13 +129,12 @@ const backUpAround = async (writeAll: (round: number) => void, second: 'full' | 
 }
 
 describe('restoring to a point in time with --to-time', () => {
-  it('filters the records of a non-transactional topic by timestamp, and takes the group offsets from the latest backup', async () => {
+  it('filters the records of a non-transactional topic by timestamp, and takes the group offsets from the next backup', async () => {
     const { last, time } = await backUpAround(() => write('in'))
     expect(await restore(last, time)).toEqual({
       records: { in: 20 },
       offset: '20',
       inconsistent: [],
-      mergedAway: 0,
       notRestored: [],
     })
   })
@@ -154,18 +153,18 @@ describe('restoring to a point in time with --to-time', () => {
         records: { in: 20, [topic]: 10 },
         offset: '10',
         inconsistent: [],
-        mergedAway: 0,
         notRestored: [{ what: expect.stringContaining(topic), why: expect.stringContaining(first) }, ...more],
       })
     },
   )
 
-  it('restores a transactional topic as empty if its first record was written after the requested time', async () => {
+  it('rewinds the groups, and leaves out a transactional topic that began after the requested time', async () => {
     const { last, time } = await backUpAround((round) => {
       write('in')
       if (round > 0) write('out', 'transaction')
     })
-    expect(await restore(last, time)).toMatchObject({ records: { in: 20, out: 0 }, offset: '10', inconsistent: [] })
+    const { records, offset } = await restore(last, time)
+    expect([records, offset]).toEqual([{ in: 20 }, '10'])
   })
 
   it('restores a topic, and the group offsets, from an earlier backup if the topic was compacted after the requested time', async () => {
@@ -188,8 +187,7 @@ describe('restoring to a point in time with --to-time', () => {
         records: { in: 10, gone: 10, other: 20 },
         offset: '10',
         inconsistent: [],
-        mergedAway: 0,
-        notRestored: [{ why: expect.stringContaining('were deleted since') }],
+        notRestored: [{ what: 'possible records of in' }, { what: 'possible records of gone' }],
       })
     },
   )
@@ -220,10 +218,9 @@ it('a restore warns that transactional topics may be inconsistent if the backup 
     const entries = archive.manifest.entries.filter(({ path }) => path !== CUT_ENTRY_PATH)
     return { ...archive, manifest: { ...archive.manifest, entries } }
   })
-  expect(await judge({ archives, lossy: null })).toEqual({ inconsistent: [], mergedAway: 0, notRestored: [] })
+  expect(await judge({ archives, lossy: null })).toEqual({ inconsistent: [], notRestored: [] })
   expect(await judge({ archives: older, lossy: null })).toEqual({
     inconsistent: [],
-    mergedAway: 0,
     notRestored: [{ what: 'a consistent state of out', why: expect.stringContaining('an older kdr') }],
   })
 })

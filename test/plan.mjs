@@ -62,7 +62,7 @@ const SIMULATION_FILES = take(
   'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
   'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
   'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|elections)',
-  'simulated/*/(*kill|disturbed-calls|seeds|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
+  'simulated/*/(*kill|disturbed-calls|seeds|life|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.

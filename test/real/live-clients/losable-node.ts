@@ -104,6 +104,7 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     appAddress,
     /** The path of kdr's configuration, which is JSON. */
     config,
+    clients,
     kafka: clients.kafka,
     kdr,
     logIn: (username: string) => {

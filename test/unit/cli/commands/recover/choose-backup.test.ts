@@ -132,15 +132,15 @@ describe('the newest backup', () => {
     expect(error.message).toContain(`it continues ${FIRST}, which is corrupted`)
     expect(error.hint).toBe(`recover --backup ${FULL}`)
     expect(
-      formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), { columns: 80 }).slice(
+      formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), { columns: 90 }).slice(
         0,
         4,
       ),
     ).toEqual([
-      'BACKUP                              DATE (UTC)        LOSES       STATE',
-      'incremental_backup_20261123_051500  2026-11-23 05:15  30 min      CORRUPT',
-      'incremental_backup_20261123_041500  2026-11-23 04:15  1 h 30 min  CORRUPT',
-      'full_backup_20261123_031500         2026-11-23 03:15  2 h 30 min  complete',
+      'BACKUP                              DATE (UTC)        LOSES       RECORDS  STATE',
+      'incremental_backup_20261123_051500  2026-11-23 05:15  30 min      ?        CORRUPT',
+      'incremental_backup_20261123_041500  2026-11-23 04:15  1 h 30 min  ?        CORRUPT',
+      'full_backup_20261123_031500         2026-11-23 03:15  2 h 30 min  ?        complete',
     ])
   })
 

@@ -5,6 +5,7 @@ import { advise, getReferral, type Message } from '../../model/advice.ts'
 import { isUnknownBecause } from '../../model/known.ts'
 import { type Diagnosis, isQuorumHidden, type Survey, withDiagnosisReason } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
+import { KAFKA_DENIAL_PATTERN } from './unknown.ts'
 
 const PLATFORM_SETTINGS = '--namespace, --project or the key platform'
 
@@ -32,6 +33,8 @@ export const explainMissingSetting = (diagnosis: Diagnosis, { survey, status }: 
   const undecided = [...status.values()].find((broker) => broker.status === 'unknown')
   if (undecided === undefined || !lacksPlatform(survey) || isQuorumHidden(survey)) return diagnosis
   const quorum = survey.coordination.known ? survey.coordination.value.quorum : survey.coordination
+  // A platform would not help a login that may not see the quorum.
+  if (!quorum.known && KAFKA_DENIAL_PATTERN.test(quorum.why)) return diagnosis
   const question = quorum.known ? undecided.because : `not known: the quorum: ${quorum.why}`
   return {
     ...withDiagnosisReason(diagnosis, `kdr lacks ${PLATFORM_SETTINGS}, so it cannot see which nodes run; ${question}`),

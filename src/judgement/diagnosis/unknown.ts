@@ -35,7 +35,7 @@ const adviseWithoutNodes = (): Message =>
   advise`check the namespace and the labels with ${kdr('doctor')}. If the cluster is lost: ${kdr('recover', 'complete-loss')}`
 
 /** Matches Kafka's own name for a missing ACL, which the reason of a denied request quotes. */
-const KAFKA_DENIAL_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
+export const KAFKA_DENIAL_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
 
 /**
  * Rewrites an `unknown` diagnosis to name missing ACLs as its cause, if Kafka has denied one of kdr's requests.

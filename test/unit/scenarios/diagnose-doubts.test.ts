@@ -74,6 +74,12 @@ describe('with only the addresses of brokers', () => {
     expect(advice).toMatch(/^say where the nodes run/)
   })
 
+  it('the diagnosis blames the permissions, and not the platform, if Kafka denies kdr the quorum', () => {
+    const quorum = unknown('CLUSTER_AUTHORIZATION_FAILED', 'test')
+    const { because } = diagnose(withoutPlatform(changeQuorum(makeHealthySurvey('kraft'), { quorum })))
+    expect(because).toMatch(/^kdr lacks the permissions/)
+  })
+
   it('kdr doctor names the key, and asks for another login only if Kafka hides topics', () => {
     const hidden = { ...ofZooKeeper, partitions: unknownBecause('hidden-topics', 'topics may be hidden', 'test') }
     expect(checkQuorumVisible(ofZooKeeper).fix).toContain('--namespace or --project')

@@ -14,6 +14,7 @@ import { openMachine } from './machine.mjs'
 import { stopped } from './measure.mjs'
 import { backup, keyBackup } from './parts/backup.mjs'
 import { brokerStarts } from './parts/broker-starts.mjs'
+import { comparison } from './parts/comparison.mjs'
 import { corpus } from './parts/corpus.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
@@ -59,6 +60,7 @@ const PARTS = {
   traffic,
   memory: () => memory,
   manifest,
+  comparison,
   week: () => week,
 }
 const CODECS = ['none', 'lz4', 'zstd']

@@ -31,7 +31,7 @@ const ofAll = async ({ home, kdr, peaks }, lab) => {
 }
 
 /** More partitions than real brokers on one machine can have: `brokers.mjs` only answers for them. */
-const withBrokers = async ({ node }, partitions, use) => {
+export const withBrokers = async ({ node }, partitions, use) => {
   const brokers = spawn(node, [path.join(import.meta.dirname, '..', 'brokers.mjs'), String(partitions)], {
     stdio: ['ignore', 'pipe', 'inherit'],
   })

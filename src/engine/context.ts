@@ -309,6 +309,8 @@ export class RunContext {
   readonly opened: Opening[]
   /** The findings of every finished step, by step key. */
   readonly findings: Map<string, StepFindings>
+  /** What the steps without a target leave to a person, by step key. A resume asks these steps again. */
+  readonly undoneWork = new Map<string, readonly FollowUp[]>()
   /** Why the nodes that this run has started are not back, by the target of their wait. */
   readonly failedStarts = new Map<string, string>()
   /** The values of the decisions so far, by step key. */

@@ -38,6 +38,7 @@ import {
   wrapStepError,
 } from './outcome.ts'
 import { continueIfAllowed } from './step/facts.ts'
+import { listWarningFollowUps } from './step/results.ts'
 import {
   type ChoicePart,
   type ForEachPart,
@@ -442,10 +443,12 @@ const resolveStep = async (
     createStepReporter(context, step, key, { onProgress: () => context.world.stallTimeout }),
   )
   const resolution = continueIfAllowed(last)
+  context.undoneWork.delete(key)
   if ('target' in resolution) return { value: resolution.target }
   if ('nothing' in resolution) {
     const { nothing: why, warning } = resolution
-    context.journal.record({ type: 'step.nothing', step: step.id, key, why, ...(warning && { warning }) })
+    context.journal.record({ type: 'step.nothing', step: step.id, key, why, ...(warning && { warning: true }) })
+    context.undoneWork.set(key, listWarningFollowUps(warning, spellCommands(why, context.deps.selection)))
     context.skipped.delete(key)
     return undefined
   }

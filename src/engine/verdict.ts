@@ -25,14 +25,14 @@ export interface JudgedRun extends Omit<RunResult, 'run' | 'survey' | 'finding' 
 }
 
 /** Joins what the finished steps have reported: shortfalls, how much they checked, and work left for the operator. */
-const collectFindings = ({ findings }: RunContext) => {
+const collectFindings = ({ findings, undoneWork }: RunContext) => {
   const all = [...findings.values()]
   // Follow-ups with a `kind` say what the operator must do for the clients. Several steps report that whole list, and
   // only the latest one counts.
   const latestClientList = all.findLast((each) => each.followUps?.some(({ kind }) => kind !== undefined))
-  const followUps = all.flatMap(
-    (each) => each.followUps?.filter(({ kind }) => !kind || each === latestClientList) ?? [],
-  )
+  const reported = all.flatMap((each) => each.followUps?.filter(({ kind }) => !kind || each === latestClientList) ?? [])
+  const undone = new Map([...undoneWork.values()].flat().map((each) => [each.text, each]))
+  const followUps = [...undone.values(), ...reported]
   // A step that repeats reports the same coverage each time.
   const coverage = new Map(
     all.flatMap((each) => each.coverage ?? []).map((each) => [`${each.extent} ${each.what}`, each]),

@@ -18,6 +18,7 @@ import type { RunContext } from './context.ts'
 import type { TransientEntry, Unspelt } from './events.ts'
 import { encodeJournalValue } from './journal-values.ts'
 import { RepairNeeded, SecondFailure, StepFailure } from './outcome.ts'
+import { listWarningFollowUps } from './step/results.ts'
 import { isWriteStep, type Step, type StepProgress } from './step.ts'
 import { checkProofValidity, publishDecision } from './step-migration.ts'
 import { computeSettleTimeout, createProgressDetector, hasProgressMeasure } from './timeouts.ts'
@@ -238,7 +239,7 @@ const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set([
 /** The fields of `step.settled` that say whether and how a screen shows the result. */
 export const classifyResult = (step: Step, target: unknown, { detail, brief, routine, warning }: StepResult) =>
   omitUndefined({
-    warning: warning || undefined,
+    warning: warning ? (true as const) : undefined,
     routine: warning ? false : (routine ?? step.isRoutine?.(target)),
     brief: brief ?? (step.brief === true ? detail : step.brief?.(target)),
   })
@@ -286,10 +287,12 @@ export const settleStep = async (
   if (loss !== undefined) context.losses.add(context.past.run, key, loss)
   const window = step.lossWindow?.(result.survey, target)
   if (window !== undefined) context.lostWindow = window
+  const followUps = spellCommands(step.followUps?.(target), deps.selection)
+  const warned = listWarningFollowUps(result.warning, result.detail)
   const findings = omitUndefined({
     shortfalls: step.shortfalls?.(result.survey, target),
     coverage: step.coverage?.(result.survey, target),
-    followUps: spellCommands(step.followUps?.(target), deps.selection),
+    followUps: warned.length === 0 ? followUps : [...(followUps ?? []), ...warned],
   })
   context.findings.set(key, findings)
   if (step.waitsFor === 'rejoin' && result.warning) context.failedStarts.set(JSON.stringify(target), result.detail)

@@ -88,7 +88,7 @@ export const listGroupsOf = ({ rights }: Survey): ReadonlyMap<string, GroupConte
 /**
  * Whether the mirror copies this topic. A mirror that has never run is assumed to copy what the other direction does.
  */
-const isMoved = ({ incoming, outgoing }: PairView, topic: string): boolean =>
+export const isMoved = ({ incoming, outgoing }: PairView, topic: string): boolean =>
   isTopicMirrored(incoming.route, incoming.settings ?? outgoing.settings, topic)
 
 /**

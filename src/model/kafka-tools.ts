@@ -106,7 +106,7 @@ export const KAFKA_TOOL_ENV_PREFIX = [
 /** Returns the kafka-configs command that changes these settings. A value of null removes the setting. */
 export const formatAlterConfigCommand = (
   commands: { kafka(tool: string, args: readonly string[]): string },
-  { type, name }: { readonly type: 'broker' | 'topic' | 'group' | 'client-metrics'; readonly name: string },
+  { type, name }: { readonly type: 'broker' | 'topic' | 'user' | 'group' | 'client-metrics'; readonly name: string },
   changes: Readonly<Record<string, string | null>>,
 ): string => {
   const set = Object.entries(changes).flatMap(([key, value]) =>
@@ -122,8 +122,7 @@ export const formatAlterConfigCommand = (
     '--alter',
     '--entity-type',
     type.endsWith('s') ? type : `${type}s`,
-    '--entity-name',
-    name,
+    ...(name === '' ? ['--entity-default'] : ['--entity-name', name]),
     ...changeArgs,
   ])
 }

@@ -72,6 +72,8 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
     | 'lift-fence'
     | 'reset-offsets'
     | 'check-groups'
+  /** Set if it mends something that the closing comparison has found missing: its kind, such as `acl`. */
+  readonly missing?: string
   /** Set for `reset-offsets`. */
   readonly offsets?: readonly OffsetPastLoss[]
   readonly when?: 'before-opening' | 'after-opening'

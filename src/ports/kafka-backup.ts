@@ -252,6 +252,8 @@ export interface RawProduceResult extends TopicPartition {
 export interface KafkaRestoreWriter {
   /** Resolves when all their leaders serve. Returns Kafka's error name and message for each refused topic. */
   createTopics(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+  /** Raises the partition count of each topic to this number. Resolves and returns like `createTopics`. */
+  createPartitions(counts: ReadonlyMap<string, number>, signal: AbortSignal): Promise<ReadonlyMap<string, string>>
   /**
    * IncrementalAlterConfigs for many topics: changes only the named keys; null deletes a setting. Returns Kafka's error
    * name and message for each refused topic.

@@ -18,6 +18,7 @@ import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../m
 import type { Survey } from '../model/survey.ts'
 import type { PairSide } from '../ports/pair.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
+import { compareWithSource } from '../steps/pair/comparison.ts'
 import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } from '../steps/pair/context.ts'
 import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../steps/pair/cut.ts'
 import { findPositions, setGroups } from '../steps/pair/groups.ts'
@@ -35,6 +36,7 @@ import {
 import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../steps/pair/stranded.ts'
 import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
 import { verifyStableOffsets } from '../steps/pair/transactions.ts'
+import { createUncopiedTopics, findUncopiedTopics } from '../steps/pair/uncopied-topics.ts'
 import { compareBeforeWriteBlock, unreadCopiedGuard } from '../steps/pair/unread.ts'
 import {
   acceptUnblockedSource,
@@ -78,7 +80,7 @@ const stopSourceApplications = (move: PairMove, writeBlockGuards: readonly Guard
     const resolution = await step.resolve(world)
     // In an unplanned failover, the source's platform may be lost too. That must not hold up the failover.
     return move.kind === 'failover' && 'unknown' in resolution
-      ? { nothing: resolution.unknown, warning: true }
+      ? { nothing: resolution.unknown, warning: { toDo: `stop the applications of ${move.incoming.source.cluster}` } }
       : resolution
   }
 
@@ -155,6 +157,7 @@ const prepareMove = (move: PairMove, { thresholds }: PairRunOptions) => {
         // Save the late writes only here, at the end, so that a failing backup store cannot hold up the mirror or the
         // end of the move.
         ...(move.kind === 'failback' ? [saveLate, lateSaved.step] : []),
+        compareWithSource(move, readSettings, () => plan.value().task === 'cancel'),
         reportMove(move, { plan, found: groupPositions, late: lateWrites, lateSaved, readSettings }),
         ...(move.kind === 'failover' ? [verifyWriteAcls(move, readSettings)] : []),
         verifyStableOffsets(),
@@ -176,6 +179,7 @@ const wireFailover = (move: PairMove, options: PairRunOptions): PairTasks => {
     switchOver,
   } = prepareMove(move, options)
   const forecast = forecastLoss(move, readSettings)
+  const uncopied = findUncopiedTopics(move, readSettings)
   const closeSource = [
     ...blockSource,
     onSource(move, holdBrokersDown(move.incoming.source.cluster)),
@@ -183,8 +187,9 @@ const wireFailover = (move: PairMove, options: PairRunOptions): PairTasks => {
   ]
   return {
     checkPair: plan.step,
-    acceptLoss: [forecast.step, beforeSwitch(acceptFailoverLoss(move, forecast))],
-    stopMirror,
+    acceptLoss: [forecast.step, uncopied.step, beforeSwitch(acceptFailoverLoss(move, forecast, uncopied))],
+    // The write block and the cut cover only the topics that the standby has by then.
+    stopMirror: [stopMirror, beforeSwitch(createUncopiedTopics(move, readSettings))],
     blockSourceWrites: closeSource.map((step) => asPartOfMove(move, step)),
     ...switchOver(...copyPermissions),
   }

@@ -20,6 +20,7 @@ import type { ReadWorld } from '../ports/world.ts'
 import type { RecoveryStoreOpener } from '../steps/data/context.ts'
 import { restoreClientSettings } from '../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../steps/restore/clients.ts'
+import { createRestoreComparison } from '../steps/restore/comparison.ts'
 import { commitGroupOffsets } from '../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, type RestoreContext, restoresData, trackRestoreTopics } from '../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../steps/restore/declared-topics.ts'
@@ -70,7 +71,7 @@ export const RESTORE_STEPS = [
     t.restoreOwnQuotas,
     t.handBackToOperator,
   ]),
-  step('verify', 'Verify the restore', VERIFY, (t) => [t.verify, t.checkSchemas, t.openTopics, t.report]),
+  step('verify', 'Verify the restore', VERIFY, (t) => [t.verify, t.checkSchemas, t.compare, t.openTopics, t.report]),
 ]
 
 /**
@@ -144,6 +145,7 @@ const wireRestore = (
   const advanceAllToVerified = (world: ReadWorld) =>
     stages.next(world, { to: 'verified', topics: restoresData(restore) ? listPlannedTopics(restore) : [] })
   const unknownRecords = protectUnknownRecords(guarded, openStore ?? NO_SCENARIO_SOURCES.openStore)
+  const comparison = createRestoreComparison(restore, stages.groups)
 
   const tasks = {
     chooseBackup: chosenBackup.step,
@@ -191,11 +193,12 @@ const wireRestore = (
       restoresNoTopic(options) ? verifyAclsAndQuotas(restore) : verifyRestoredTopics(restore),
     ],
     checkSchemas: options.ignoresSchemas ? [] : [...restoreSchemas(restore), checkSchemasOfRestore(restore)],
+    compare: comparison.step,
     openTopics: [
       liftLeftoverFence('lift-fence', (world) => advanceAllToVerified(world).usable),
       openTopics(main, advanceAllToVerified),
     ],
-    report: [reportRestore(restore, stages.groups), noteFinishedRestore(restore, openStore).step],
+    report: [reportRestore(restore, stages.groups, comparison), noteFinishedRestore(restore, openStore).step],
   }
   return { plan: restore.plan, tasks }
 }

@@ -209,7 +209,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
   /** kdr waits for the operator only once, although the engine calls `resolve` again after the approval. */
   let hasWaited = false
   /** The result of the restart. It is not journalled: a resumed run checks again whether the operator is stuck. */
-  let result: { readonly detail: string; readonly warning?: true } | null = null
+  let result: { readonly detail: string; readonly warning?: 'followed-up' } | null = null
   return act<OperatorTarget & { readonly problem: string }>({
     id: 'restart-operator',
     title: 'Restart the operator',
@@ -231,7 +231,8 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
         return nothingUnless(findUnreadOperator(now), 'the operator is not seen to be stuck')
 
       const { member, name, isRunning, commands } = operator
-      if (!isRunning.known) return { nothing: `${problem}. kdr cannot restart it: ${isRunning.why}`, warning: true }
+      if (!isRunning.known)
+        return { nothing: `${problem}. kdr cannot restart it: ${isRunning.why}`, warning: 'followed-up' }
       const members = listNames(listUncreatedNodes(now))
       await disks.refresh(world, now, listBrokersOnNodes(now, members))
       const sentence = `${isRunning.value ? 'restart' : 'start'} the operator of ${name} (${isRunning.by})`
@@ -249,7 +250,7 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
       } catch (error) {
         // kdr lacks the permission. The next step prints the command for a person who has it, and waits.
         if (!hasCode(error, 'forbidden')) throw error
-        result = { detail: `NOT RESTARTED: ${errorMessage(error)}`, warning: true }
+        result = { detail: `NOT RESTARTED: ${errorMessage(error)}`, warning: 'followed-up' }
       }
     },
     expect: (now) => projectOperator(now, { isRunning: asProjected(true) }),

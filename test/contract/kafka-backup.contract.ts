@@ -136,6 +136,18 @@ const testTopics = (get: () => ClusterSubject): void => {
     expect(missing).toEqual([])
   })
 
+  it('adds partitions to a topic, and refuses a count that is not higher', async () => {
+    const [{ restore }, name] = [get().write, `${PREFIX}.grown`]
+    const grow = async (topic: string) =>
+      (await restore.createPartitions(new Map([[topic, 3]]), newDeadline(get()))).get(topic)?.split(':')[0]
+    await restore.createTopics([{ name, partitions: 1, replicationFactor: 1, configs: {} }], newDeadline(get()))
+    expect(await grow(name)).toBeUndefined()
+    expect((await get().ports.backup.topics([name], newDeadline(get()))).topics[0]?.partitions).toHaveLength(3)
+    expect(await grow(name)).toBe('INVALID_PARTITIONS')
+    expect(await grow(`${PREFIX}.none`)).toBe('UNKNOWN_TOPIC_OR_PARTITION')
+    await restore.deleteTopics([name], newDeadline(get()))
+  })
+
   it('alters the configs of several topics at once, and reports why others were rejected', async () => {
     const { restore } = get().write
     const changes = new Map([

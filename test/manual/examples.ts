@@ -175,7 +175,11 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
     await clock.sleep(minutes(1))
     const losses = await assessLosses(ports.kafka, { against, now: await takeSurvey(), restored: [] }, NO_ABORT)
     return spellCommands(
-      formatAssessment(losses, { because: null, commands: ports.platform.commands, style, columns: COLUMNS }),
+      formatAssessment(
+        losses,
+        { backup: null, missing: [], uncompared: [] },
+        { because: null, commands: ports.platform.commands, style, columns: COLUMNS },
+      ),
     )
   },
 

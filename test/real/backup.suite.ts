@@ -1,11 +1,12 @@
 // Backs up a corpus of everything that Kafka can hold, destroys its cluster, and restores it into another one, record
 // by record. Groups continue where they were. A damaged backup or an unfit target is refused before anything is
 // created.
-import { execFileSync } from 'node:child_process'
+import { execFileSync, execSync } from 'node:child_process'
 import { readdirSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
+import type { FollowUp } from '../../src/model/verdict.ts'
 import { ALLOWED_DIFFERENCES, type BackupHarness, isWritingArchive, openBackupHarness } from './backup-harness.ts'
 import type { CorpusSnapshot } from './corpus/corpus.ts'
 import {
@@ -182,7 +183,13 @@ export const describeBackups = (kafka: LabVersion, extent: 'all' | 'round-trip' 
     })
 
     it('restores metadata first, then every record and the group offsets', async () => {
-      const metadata = await backups.restore(target, full, 'metadata')
+      // No restore creates the corpus's user and broker setting. The printed commands do.
+      const flags = ['--cluster', target, '--store', backups.store, '--output', 'json', ...RESTORE_GRANTS]
+      const metadata = JSON.parse(expectExit(await backups.backup(['restore', full, 'metadata', ...flags]), 20).out)
+      const mends = (metadata.verdict.followUps as FollowUp[]).filter(({ missing }) => missing !== undefined)
+      expect(mends.map(({ missing }) => missing)).toEqual(['user', 'broker-setting'])
+      execSync(mends.map(({ command }) => command).join(' && '), { env: { ...process.env, PW: 'another' } })
+      await backups.restore(target, full, 'metadata')
       expect(metadata.topics).toBe(atFull.topics.length)
       const restored = await backups.restore(target, full, 'data')
       expect(restored).toMatchObject({

@@ -135,6 +135,9 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
   await writeRecords(lab, keys('incremental', 50))
   const saved = await Promise.all(PARTITIONS.map((partition) => readKeys(lab, partition)))
   const backup = await create('--incremental')
+  // No password is configured for bob, so the first rebuild of a lab is incomplete.
+  const users = await lab.clients.kafka.scramUsers(newDeadline())
+  const exitCode = users.known && users.value.some(({ user }) => user === 'bob') ? 20 : 0
   const lost = keys('lost', 7)
   await writeRecords(lab, lost)
   await expectSuccess(sandbox.kdr(['assess', '--save', '--cluster', CLUSTER_NAME, '--store', store]))
@@ -162,8 +165,8 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
       expectExit(killed, 'SIGKILL')
       expect((await readApplication(lab)).state).not.toBe('running')
     },
-    resume: async () => void (await expectSuccess(sandbox.kdr(['runs', 'resume', ...grants]))),
-    recoverAgain: async () => void (await expectSuccess(sandbox.kdr([...recover, '--take-over', await latest()]))),
+    resume: async () => void expectExit(await sandbox.kdr(['runs', 'resume', ...grants]), exitCode),
+    recoverAgain: async () => void expectExit(await sandbox.kdr([...recover, '--take-over', await latest()]), exitCode),
     expectRecovered: async () => {
       for (const partition of PARTITIONS)
         expect(await readKeys(lab, partition), `${ORDERS_TOPIC}-${partition}`).toEqual(saved[partition])

@@ -52,6 +52,7 @@ import { alterShareGroupOffsets, readShareGroupOffsets } from './admin/share-gro
 import {
   assertCanaryTopic,
   createCanaryTopic,
+  createKafkaPartitions,
   createKafkaTopics,
   deleteCanaryTopic,
   deleteKafkaTopics,
@@ -173,6 +174,7 @@ export const openKafka = (
         for (const { name } of topics) fetcher.forgetTopic(name)
       }
     },
+    createPartitions: (counts, signal) => createKafkaPartitions(cluster, counts, signal),
     alterTopics: (changes, signal) => alterTopicConfigs(cluster, changes, signal),
     deleteTopics: (topics, signal) => deleteKafkaTopics(cluster, topics, signal),
     deleteRecords: (rows, signal) => deletePartitionRecords(cluster, rows, signal),

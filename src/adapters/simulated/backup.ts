@@ -26,6 +26,7 @@ import type {
 } from '../../ports/kafka-backup.ts'
 import { addSimAcls, addSimQuotas, addSimScramUser, listSimPermissions, type SimCluster } from './cluster.ts'
 import {
+  addSimPartitions,
   assignRoundRobin,
   createSimTopic,
   deleteSimTopic,
@@ -88,6 +89,23 @@ const createTopics = (
       record('create-topic', topic.name)
     } else refused.set(topic.name, why)
   }
+  return refused
+}
+
+const createPartitions = ({ cluster, record }: SimPortContext, counts: ReadonlyMap<string, number>) => {
+  const refused = new Map<string, string>()
+  const live = cluster.brokers.map(({ id }) => id).filter((id) => cluster.isLive(id))
+  for (const [name, count] of counts) {
+    const topic = cluster.topics.get(name)
+    if (topic === undefined) refused.set(name, 'UNKNOWN_TOPIC_OR_PARTITION')
+    else if (count <= topic.partitions.length) refused.set(name, 'INVALID_PARTITIONS')
+    else {
+      const assignments = assignRoundRobin(live, count, topic.partitions[0]?.replicas.length ?? 1)
+      addSimPartitions(cluster, topic, assignments.slice(topic.partitions.length))
+      record('create-partitions', name)
+    }
+  }
+  reconcileCluster(cluster)
   return refused
 }
 
@@ -200,6 +218,10 @@ export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWri
   return {
     createTopics: (topics, signal) =>
       callController('restore.createTopics', 'cannot create topics', signal, () => createTopics(context, topics)),
+    createPartitions: (counts, signal) =>
+      callController('restore.createPartitions', 'cannot add partitions', signal, () =>
+        createPartitions(context, counts),
+      ),
     alterTopics: (changes, signal) =>
       callController('restore.alterTopics', 'cannot change topics', signal, () => {
         const refused = new Map<string, string>()

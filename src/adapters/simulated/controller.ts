@@ -394,11 +394,23 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
     czxid: cluster.nextZxid(),
   }
 
-  for (const [index, replicas] of plan.assignments.entries()) {
+  addSimPartitions(cluster, topic, plan.assignments)
+  cluster.topics.set(plan.name, topic)
+  reconcileCluster(cluster)
+  return topic
+}
+
+export const addSimPartitions = (
+  cluster: SimCluster,
+  topic: SimTopic,
+  assignments: SimTopicSpec['assignments'],
+): void => {
+  for (const replicas of assignments) {
+    const index = topic.partitions.length
     const isr = replicas.filter((id) => cluster.isLive(id))
     const leader = isr[0]
     if (leader === undefined)
-      throw simKafkaError('INVALID_REPLICA_ASSIGNMENT', `no live replica for ${plan.name}-${index}`)
+      throw simKafkaError('INVALID_REPLICA_ASSIGNMENT', `no live replica for ${topic.name}-${index}`)
     topic.partitions.push({
       topic,
       index,
@@ -412,10 +424,6 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
       version: 0,
     })
   }
-
-  cluster.topics.set(plan.name, topic)
-  reconcileCluster(cluster)
-  return topic
 }
 
 /** Creates a topic on behalf of a client or a broker, and records that it was not kdr's doing. */

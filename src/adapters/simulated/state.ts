@@ -393,6 +393,7 @@ export interface SimEffect {
     | 'copy-replicas'
     | 'exit'
     | 'create-topic'
+    | 'create-partitions'
     | 'delete-topic'
     | 'alter-configs'
     | 'elect'

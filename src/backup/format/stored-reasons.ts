@@ -68,20 +68,6 @@ export const isTruncationRestart = ({ why }: StoredReason): boolean =>
   // The reason begins with the name of the partition.
   why.replace(/^\S+ /, '').startsWith(TRUNCATED_REASON)
 
-const UNREAD_PART_REASONS = [
-  ['acls', 'kdr could not read ACLs:'],
-  ['quotas', 'kdr could not read quotas:'],
-  ['users', 'kdr could not read SCRAM users:'],
-  ['settings', 'kdr could not read the settings of the brokers:'],
-  ['schemas', 'kdr could not read the schemas:'],
-] as const
-
-/** Returns the part of the metadata that a reason in the manifest's list `incomplete` is about, if any. */
-export const decodeUnreadPart = (why: string) =>
-  decodeIncomplete(why) === 'unread-groups'
-    ? 'groups'
-    : UNREAD_PART_REASONS.find(([, reason]) => why.startsWith(reason))?.[0]
-
 /** The reasons in `incomplete` that cost no record, by the part of the metadata that is missing. */
 const METADATA_REASONS = {
   settings: /^kdr could not read the settings of (\S+): /,

@@ -16,7 +16,7 @@ import {
   listGroupsWithOffsets,
   type TopicBackup,
 } from '../format/manifest.ts'
-import { decodeUnreadPart } from '../format/stored-reasons.ts'
+import { decodeMetadataLack, type MetadataPart } from '../format/stored-reasons.ts'
 import { manifestToSavedSurvey } from '../saved-surveys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { listExportedRecords } from './saved-schemas.ts'
@@ -75,14 +75,13 @@ export const metadataToInventory = (
   const schemas = replaySchemaRecords(listExportedRecords(metadata))
 
   // A backup stores a part that it could not read as an empty one.
-  const unread = new Set(incomplete.map(decodeUnreadPart))
-  const isUnread = (part: ReturnType<typeof decodeUnreadPart>, { length }: readonly unknown[]) =>
-    length === 0 && unread.has(part)
-  const lacksSettings = metadata.brokerSettings === null || isUnread('settings', metadata.brokerSettings)
+  const unread = new Set(incomplete.map((why) => decodeMetadataLack(why)?.part))
+  const isUnread = (part: MetadataPart, { length }: readonly unknown[]) => length === 0 && unread.has(part)
+  const lacksSettings = metadata.brokerSettings === null || isUnread('brokerSettings', metadata.brokerSettings)
   return {
     acls: isUnread('acls', metadata.acls) ? NOT_BACKED_UP : access.acls,
     quotas: isUnread('quotas', metadata.quotas) ? NOT_BACKED_UP : access.quotas,
-    users: isUnread('users', metadata.scramUsers) ? NOT_BACKED_UP : access.users,
+    users: isUnread('scramUsers', metadata.scramUsers) ? NOT_BACKED_UP : access.users,
     settings: lacksSettings ? NOT_BACKED_UP : known(settings, name),
     schemas: isUnread('schemas', schemas.versions) ? NOT_BACKED_UP : known(schemas, name),
     groups: isUnread('groups', groups) ? NOT_BACKED_UP : known(new Map(groups), name),

@@ -303,6 +303,10 @@ export interface NotRestoredItem {
   readonly why: Message
 }
 
+/** Names a topic setting that the target refuses. Stored plans identify it by this name, so it must not change. */
+export const nameRefusedSetting = (topic: string, key: string, value: string): string =>
+  `topic ${topic}: ${key}=${value}`
+
 export interface RestoredPartition {
   /** The name of the topic in the target. */
   readonly topic: string

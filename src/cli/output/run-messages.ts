@@ -262,14 +262,14 @@ const wrapLines = (lines: readonly Message[], { columns, selection }: AdviceLayo
 /** The ending shows the commands that reset offsets for at most this many consumer groups. */
 const MAX_GROUP_RESETS = 5
 
-/** Formats the `To do:` lines. A command for consumer groups gets its own unwrapped line, so that it can be pasted. */
+/** Formats the `To do:` lines. A command that mends something gets its own unwrapped line, to be pasted. */
 const formatFollowUps = (followUps: readonly FollowUp[], layout: AdviceLayout): readonly string[] => {
   const wrap = (text: string) => wrapLines([`To do: ${text}`], layout)
   const hidden = followUps.filter(({ kind }) => kind === 'reset-offsets').slice(MAX_GROUP_RESETS)
   const lines = followUps
     .filter((each) => !hidden.includes(each))
     .flatMap((each) =>
-      each.kind === 'reset-offsets' || each.kind === 'check-groups'
+      each.kind === 'reset-offsets' || each.kind === 'check-groups' || (each.missing && each.command)
         ? [...wrap(`${formatFollowUp({ ...each, command: null })}:`), `  ${each.command}`]
         : wrap(formatFollowUp(each)),
     )

@@ -129,7 +129,15 @@ export const pickKafkaWriter = (kafka: KafkaWriter): KafkaWriter =>
 export const pickKafkaProbe = (kafka: KafkaProbe): KafkaProbe => pick(kafka, ['createTopic', 'deleteTopic', 'produce'])
 
 export const pickRestoreWriter = (kafka: KafkaRestoreWriter): KafkaRestoreWriter => ({
-  ...pick(kafka, ['createTopics', 'alterTopics', 'deleteTopics', 'createAcls', 'alterQuotas', 'setScramUser']),
+  ...pick(kafka, [
+    'createTopics',
+    'createPartitions',
+    'alterTopics',
+    'deleteTopics',
+    'createAcls',
+    'alterQuotas',
+    'setScramUser',
+  ]),
   ...pick(kafka, [
     'producer',
     'produceRaw',

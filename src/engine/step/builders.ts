@@ -58,14 +58,14 @@ const toStep = <T, Spec extends Pick<WriteStep<T>, 'id' | 'precaution'>>(spec: S
 const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
   const step = { expect: (now: Survey) => now, ...spec, effect: 'read' }
   if (spec.summary === undefined) return toStep(step, spec.preview)
-  const { summary, isWarning, preview = summary } = spec
+  const { summary, warning, preview = summary } = spec
   return toStep(
     {
       ...step,
       done: (_: Survey, target: T): StepProgress => ({
         state: 'done',
         detail: summary(target),
-        ...(isWarning?.(target) && { warning: true }),
+        ...(warning && { warning: warning(target) }),
       }),
     },
     preview,
@@ -90,7 +90,7 @@ export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => to
  * also does so if the step is only a test (the effect `probe`), or has `recheckOnResume`.
  */
 export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOptionalFields<T>): Step => {
-  const { summary, isWarning, coverage, ...shared }: PerformSpec<T, Result> = spec
+  const { summary, warning, coverage, ...shared }: PerformSpec<T, Result> = spec
   const receipt: Receipt<unknown> = spec.receipt ?? createReceipt()
   const step: WriteStepSpec<T> = {
     expect: (now) => now,
@@ -108,7 +108,7 @@ export const perform = <T, Result = string>(spec: PerformSpec<T, Result> & NoOpt
         : {
             state: 'done',
             detail: summary(receipt.value as Result, target),
-            ...(isWarning?.(receipt.value as Result, target) && { warning: true }),
+            ...(warning && { warning: warning(receipt.value as Result, target) }),
           },
   }
   return toStep(step, spec.preview)

@@ -21,5 +21,8 @@ export const nothingUnless = (unread: UnreadFact | null, nothing: Message): Step
 /** Turns the `unknown` of a task that the run can do without into its last word. */
 export const continueIfAllowed = <T>(resolution: StepResolution<T>): StepResolution<T> =>
   'unknown' in resolution && resolution.mayContinue
-    ? { nothing: advise`not checked: ${resolution.unknown}`, warning: true }
+    ? {
+        nothing: advise`not checked: ${resolution.unknown}`,
+        warning: resolution.toDo === undefined ? 'followed-up' : { toDo: resolution.toDo },
+      }
     : resolution

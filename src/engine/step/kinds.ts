@@ -21,7 +21,7 @@ import type {
   StepReports,
   StepWait,
 } from './fields.ts'
-import type { PreviewText, StepPreview } from './results.ts'
+import type { PreviewText, StepPreview, StepWarning } from './results.ts'
 
 /**
  * Returns the preview, which says what the step is about to do. It may be just a sentence, or also list changes and
@@ -49,8 +49,8 @@ export interface WriteStepSpec<T> extends SpecBasics<T>, StepEffect<T>, NodeEffe
 export interface InspectSpec<T> extends SpecBasics<T>, StepReports<T> {
   /** Describes the step's result. This is also the default preview. */
   readonly summary: (target: T) => Message
-  /** Whether the summary is bad news. See `StepProgress.warning`. */
-  readonly isWarning?: (target: T) => boolean
+  /** Returns false unless the summary is bad news. */
+  readonly warning?: (target: T) => StepWarning | false
   readonly preview?: PreviewSpec<T>
   readonly done?: never
 }
@@ -88,7 +88,7 @@ export interface PerformSpec<T, Result>
   /** Receives the receipt, if later steps need to read it. */
   readonly receipt?: Receipt<Result>
   readonly summary: (receipt: Result, target: T) => string
-  /** Whether the summary is bad news. See `StepProgress.warning`. */
-  readonly isWarning?: (receipt: Result, target: T) => boolean
+  /** Returns false unless the summary is bad news. */
+  readonly warning?: (receipt: Result, target: T) => StepWarning | false
   readonly coverage?: (receipt: Result) => Coverage
 }

@@ -7,11 +7,24 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { Millis } from '../../units.ts'
 import type { Effect } from './effects.ts'
 
+/**
+ * Marks a result as bad news, although the run continues. The screen shows it with `!`, but it soon scrolls away. So
+ * every warning says who deals with it:
+ * - `toDo`: a person. The ending of the run has this text and the result under `To do`.
+ * - `followed-up`: the run. It repairs the problem or checks it again, and its ending reports what is left.
+ * - `notice`: no one has to act.
+ */
+export type StepWarning = { readonly toDo: string } | 'followed-up' | 'notice'
+
+/** Returns the work that a result with this warning leaves for a person. */
+export const listWarningFollowUps = (warning: StepWarning | false | undefined, result: string): readonly FollowUp[] =>
+  typeof warning === 'object' ? [{ text: `${warning.toDo} (${result})`, command: null }] : []
+
 /** The answer of a step's `resolve`: its target, or the reason why it has none. */
 export type StepResolution<T> =
   | { readonly target: T }
   /** Nothing to do, with the reason. With `warning`, there may be work that kdr cannot do. */
-  | { readonly nothing: Message; readonly warning?: boolean }
+  | { readonly nothing: Message; readonly warning?: StepWarning | false }
   /** The run must not continue: the reason, and what to do instead. */
   | {
       readonly blocked: Message
@@ -28,6 +41,8 @@ export type StepResolution<T> =
       readonly isFinal?: boolean
       /** If the fact does not come, the run goes on without this task. See `nothingUnless`. */
       readonly mayContinue?: true
+      /** With `mayContinue`: what a person has to do then, if no later check covers the task. */
+      readonly toDo?: string
     }
 
 export interface GuardRefusal {
@@ -115,8 +130,8 @@ export interface StepProgress {
   readonly brief?: Message
   /** With `done`: the result is the expected one, so only `-v` shows it. */
   readonly routine?: boolean
-  /** With `done`: the result is bad news, although the run continues. The screen always shows it, with `!`. */
-  readonly warning?: boolean
+  /** With `done`: the result is bad news, although the run continues. */
+  readonly warning?: StepWarning | false
   /** The progress, if it can be counted. The engine estimates the remaining time from it. */
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
   /** A finer count of what is left, for example records to copy, if `measure` does not change for hours. */

@@ -7,6 +7,8 @@
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { classifyOffset } from '../../model/group-progress.ts'
+import { compareInventories, selectMissing } from '../../model/inventory/compare.ts'
+import { savedSurveyToInventory } from '../../model/inventory/inventory.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import {
@@ -97,9 +99,14 @@ const assessGroups = (
     return [{ ...row, state, next: state === 'before-start' ? partition.logStart : (cut ?? partition.highWatermark) }]
   })
 
-  const currentKeys = new Set(currentOffsets.map((row) => toOffsetKey(row.group, row)))
-  const missing = baselineOffsets.filter(
-    (row) => partitions.has(formatPartition(row)) && !currentKeys.has(toOffsetKey(row.group, row)),
+  if (against.kind !== 'survey') return misplaced
+  const compared = compareInventories(
+    savedSurveyToInventory(against.survey),
+    savedSurveyToInventory(currentSurvey),
+    'time',
+  )
+  const missing = selectMissing(compared.missing, 'group').flatMap(({ group, offsets }) =>
+    offsets.map((row) => ({ group, ...row })),
   )
   return [...misplaced, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
 }
@@ -215,8 +222,10 @@ const formatSavedPartition = ({ topic, partition }: SavedPartition): string =>
 const indexByName = (rows: Iterable<SavedPartition>) =>
   new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
-const isDataPartition = ({ topic: { name } }: SavedPartition): boolean =>
+export const isDataTopic = (name: string): boolean =>
   !KAFKA_STATE_TOPICS.has(name) && !OWN_TOPIC_PATTERN.test(name) && !isMirrorStateTopic(name)
+
+const isDataPartition = ({ topic }: SavedPartition): boolean => isDataTopic(topic.name)
 
 /**
  * Whether the current cluster may be a mirror of the baseline's cluster, and so have other offsets. A rebuilt cluster

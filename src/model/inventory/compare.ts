@@ -122,7 +122,7 @@ const subtractAcls = (earlier: Keys, later: Keys): readonly MissingItem[] =>
   [...earlier].flatMap((key) => (later.has(key) ? [] : { kind: 'acl', acl: parseAclKey(key) }))
 
 /** A user can log in with any number of iterations. */
-export const subtractUsers = (earlier: Keys, later: Keys): readonly MissingOfKind<'user'>[] =>
+const subtractUsers = (earlier: Keys, later: Keys): readonly MissingOfKind<'user'>[] =>
   subtractKeys<string, number>(earlier, later).flatMap(({ owner, key, value, found }) =>
     found === null ? { kind: 'user', user: owner, mechanism: key, iterations: value } : [],
   )

@@ -1,7 +1,7 @@
 // Puts the result of a comparison of inventories into words.
 import { groupBy, joinTruncated, sumBy, unique } from '../../collections.ts'
 import { plural } from '../../units.ts'
-import type { AclBinding } from '../contents.ts'
+import { describeAcl } from '../contents.ts'
 import { formatPartition } from '../partitions.ts'
 import { describeQuota } from '../quotas.ts'
 import { describeSchemaVersion } from '../schema-registry.ts'
@@ -23,10 +23,6 @@ const NOUNS: Readonly<Record<MissingKind, string>> = {
 
 export const describeBrokerSetting = (key: string, broker: number | null): string =>
   `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
-
-const describeAcl = ({ permission, principal, operation, resourceType, resourceName, patternType, host }: AclBinding) =>
-  `${permission} ${principal} ${operation} on ${resourceType} ${resourceName}${patternType === 'PREFIXED' ? '*' : ''}` +
-  (host === '*' ? '' : ` from ${host}`)
 
 const nameItem = (item: MissingItem): string => {
   switch (item.kind) {

@@ -43,16 +43,12 @@ import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
-import {
-  listUnrestoredSettings,
-  listUnrestoredUsers,
-  restoreBrokerSettings,
-  restoreScramUsers,
-} from '../../steps/rebuild/users-and-configs.ts'
+import { restoreBrokerSettings, restoreScramUsers } from '../../steps/rebuild/users-and-configs.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { showClientNeeds } from '../../steps/restore/client-needs.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
+import { createRestoreComparison } from '../../steps/restore/comparison.ts'
 import { confirmConnectStopped } from '../../steps/restore/connect.ts'
 import { commitGroupOffsets, repairGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener, type RestoreContext } from '../../steps/restore/context.ts'
@@ -214,6 +210,7 @@ const wireRestore = (
   const stages = planWatchedStages(guarded, { order: topicOrder, clients }, fenceInputs)
   const { main, result } = stages
   const quotas = restoreQuotas(restore)
+  const comparison = createRestoreComparison(result, stages.groups, { isRebuild: true })
   const restoreNote = noteFinishedRestore(result, openStore)
 
   const openStage = (stage: WatchedStage) => [
@@ -320,10 +317,7 @@ const wireRestore = (
       noteDeferredTopics(restore),
       waitForOperators(result),
       verifyRestoredTopics(result, (now) => findApplicationSkipReason(now, applications)),
-      reportRestore({ ...result, asksForRetention: true }, stages.groups, (saved, now) => [
-        ...listUnrestoredUsers(saved, now),
-        ...listUnrestoredSettings(saved, now),
-      ]),
+      reportRestore({ ...result, asksForRetention: true }, stages.groups, comparison),
       restoreNote.step,
       expireOldRecords(result),
       checkStillStopped(),
@@ -354,6 +348,7 @@ const wireRestore = (
         health,
         problems,
       ),
+      comparison.step,
       checkBackupsContinue(restore, openStore, restoreNote),
       showClientNeeds('at-end', stages, fenceInputs),
       requireGroupsOpen(stages),

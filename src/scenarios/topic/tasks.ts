@@ -11,6 +11,7 @@ import {
 } from '../../steps/data/find-topic.ts'
 import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/data/replace-topic.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
+import { createRestoreComparison } from '../../steps/restore/comparison.ts'
 import { commitGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import type { RestoreContext } from '../../steps/restore/context.ts'
 import { manageTopics, unmanageTopics } from '../../steps/restore/declared-topics.ts'
@@ -58,6 +59,7 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
     // The tasks that get `guarded` refuse while clients use the topic.
     const guarded = { ...restore, protection: { guards: [refuseRunningClients(restore, clients)] } }
     const groups = translateGroupOffsets(restore, clients)
+    const comparison = createRestoreComparison(restore, groups)
 
     return {
       findIncident: incident.step,
@@ -75,10 +77,15 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
       restoreGroupOffsets: [groups.step, commitGroupOffsets(groups)],
       handBackToOperator: manageTopics(restore),
 
-      verify: [waitForOperators(restore), verifyRestoredTopics(restore), checkSchemasOfRestore(restore)],
+      verify: [
+        waitForOperators(restore),
+        verifyRestoredTopics(restore),
+        checkSchemasOfRestore(restore),
+        comparison.step,
+      ],
       // The groups stay fenced, because they may also read topics that are not restored.
       openTopic: liftLeftoverFence('lift-fence', () => ({ topics: [data.name], groups: [] })),
-      report: [reportRestore(restore, groups), reportTopicRecovery(incident, records)],
+      report: [reportRestore(restore, groups, comparison), reportTopicRecovery(incident, records)],
     }
   }
 }

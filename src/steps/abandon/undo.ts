@@ -130,6 +130,6 @@ export const explainKeptChanges = ({ run, reasons }: UndoContext): Step =>
       return kept.length === 0 ? { nothing: 'kdr holds no undo back' } : { target: { kept } }
     },
     preview: ({ kept }) => ({ sentence: kept.join('. '), commands: [kdr('runs', 'abandon', run.id)] }),
-    isWarning: () => true,
+    warning: () => 'followed-up',
     summary: ({ kept }) => kept.join('. '),
   })

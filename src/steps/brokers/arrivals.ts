@@ -55,7 +55,11 @@ export const watchArrivals = (): BrokerArrivals => {
       if (cause === null && !isOverdue(now, failed.broker, progress)) return progress
       failures.set(failed.broker, cause === null ? 'overdue' : 'exited')
       const why = cause ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
-      return { state: 'done', detail: advise`${why}; NOT BACK, the recovery continues without it`, warning: true }
+      return {
+        state: 'done',
+        detail: advise`${why}; NOT BACK, the recovery continues without it`,
+        warning: 'followed-up',
+      }
     },
     listFailed: () => [...failures.keys()],
     listOverdue: () => [...failures].flatMap(([broker, kind]) => (kind === 'overdue' ? [broker] : [])),

@@ -329,12 +329,12 @@ export const startFailedBroker = ({
         if (arrivals !== undefined && question !== null && hasDiedOfSameCause(failedBroker, broker, question))
           return {
             nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}`,
-            warning: true,
+            warning: 'followed-up',
           }
         if (arrivals?.listFailed().includes(broker) && classifyFailure(now, broker).mayRecur)
           return {
             nothing: `NOT BACK: this run already started ${name}, and it did not reach the quorum`,
-            warning: true,
+            warning: 'followed-up',
           }
 
         // Read the disks that the safety checks need. A "foreign" folder is one with the id of another topic.

@@ -138,6 +138,6 @@ export const checkOldRecords = (disks: ReplicaDisks, through: () => readonly num
       Object.keys(lost).length === 0 ? undefined : buildLossFinding('leaders', 'the log starts', { partitions: lost }),
     followUps: ({ followUps }) => followUps,
     isRoutine: (target) => !hasFindings(target),
-    isWarning: hasFindings,
+    warning: (target) => hasFindings(target) && 'followed-up',
     summary: summarize,
   })

@@ -302,7 +302,7 @@ const stopCrashLoop = (context: FileRepairContext): Step =>
       if (observed === null) return unknownNodeState(member)
       if (observed.state === 'stopped') return { nothing: `${member} does not run` }
       if (observed.node.restartPolicy !== 'crashes')
-        return { nothing: `${member} cannot be kept stopped: kdr waits for its next exit`, warning: true }
+        return { nothing: `${member} cannot be kept stopped: kdr waits for its next exit`, warning: 'notice' }
       return (await isRepaired(world, now, context))
         ? { nothing: `kdr leaves ${member} running: its files are no longer damaged` }
         : { target: { member } }
@@ -405,7 +405,10 @@ const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolu
   const [member, { state }] = [context.member(), context]
   const logged = findLoggedDamage(now, state.signals)
   if (state.inspected && logged === null && state.trimmed.length > 0)
-    return { nothing: `NOT REPAIRED: ${describeCheck(member, state, [])}; kdr could not read its files`, warning: true }
+    return {
+      nothing: `NOT REPAIRED: ${describeCheck(member, state, [])}; kdr could not read its files`,
+      warning: 'followed-up',
+    }
   if (!state.inspected || logged === null) return { target: { member, uid: null, findings: [], left: [] } }
   const because = `${logged.damage.cause} (${logged.line}), but ${describeCheck(member, state, [])}`
   const hint = describeManualRepair(logged.damage)
@@ -413,7 +416,7 @@ const resolveUnreadFiles = (now: Survey, context: FileRepairContext): StepResolu
   // files since the log was written, and only a start can show that.
   return findNodeByName(now, member)?.restartPolicy === 'always' && !context.mayPostpone
     ? { blocked: because, hint }
-    : { nothing: advise`NOT REPAIRED: ${because}. To repair it: ${hint}`, warning: true }
+    : { nothing: advise`NOT REPAIRED: ${because}. To repair it: ${hint}`, warning: 'followed-up' }
 }
 
 /** Reads the files again, and returns the damaged ones that are safe to move, or a refusal if the node cannot start. */
@@ -447,7 +450,7 @@ const resolveFilesToMove = async (
   if (shortage !== null && allFindings.length === 0)
     return {
       nothing: `NOT MOVED: ${member} has no room to fetch ${joinTruncated(shortage.partitions, 3)} again`,
-      warning: true,
+      warning: 'followed-up',
     }
 
   // A finding may be unmovable only for lack of information (`lacksData`). kdr then surveys again for a while.
@@ -470,7 +473,7 @@ const resolveFilesToMove = async (
   if (findings.length === 0) {
     const [unknown] = unmovable.some(({ lacksData }) => lacksData) ? left : []
     const unread = unknown === undefined ? findUnread('the quorum', [now.coordination]) : { unknown }
-    if (unread === null && left[0] !== undefined) return { nothing: left[0], warning: true }
+    if (unread === null && left[0] !== undefined) return { nothing: left[0], warning: 'followed-up' }
     return nothingUnless(unread, 'no file is damaged any more')
   }
 

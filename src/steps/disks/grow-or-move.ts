@@ -129,14 +129,21 @@ export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDi
 
       const names = selectClaimsToGrow(now, member)
       if ((world.platform.disks?.claim ?? null) === null || names.length === 0)
-        return { nothing: 'kdr cannot grow this disk: grow it by hand', warning: true }
+        return {
+          nothing: 'kdr cannot grow this disk: grow it by hand',
+          warning: { toDo: 'check that the disk has enough room' },
+        }
 
       try {
         const claims = await readClaimSizes(world, names)
         const alreadyGrown = listGrownClaims(measured.value(), claims)
         if (alreadyGrown.length > 0) return { nothing: `${joinTruncated(alreadyGrown)} has been grown already` }
         const obstacle = describeFixedSizeClaims(claims) ?? describeSizeOwner(now, member)
-        if (obstacle !== null) return { nothing: `kdr cannot grow this disk: ${obstacle}`, warning: true }
+        if (obstacle !== null)
+          return {
+            nothing: `kdr cannot grow this disk: ${obstacle}`,
+            warning: { toDo: 'check that the disk has enough room' },
+          }
         const operator = findNodeByName(now, member)?.operator?.name ?? null
         return {
           target: { broker, member, operator, claims: claims.map((seen) => ({ seen, to: computeGrownSize(seen) })) },
@@ -145,7 +152,7 @@ export const growBrokerVolume = ({ from: owner, measured, diskUsed }: MeasuredDi
         const hint = error instanceof KdrError && error.hint !== undefined ? advise` (${error.hint})` : ''
         return {
           nothing: advise`whether this disk can be grown was not seen: ${errorMessage(error)}${hint}`,
-          warning: true,
+          warning: { toDo: 'check that the disk has enough room' },
         }
       }
     },

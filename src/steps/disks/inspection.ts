@@ -202,7 +202,7 @@ export const buildDiskInspection = (spec: InspectionSpec): Step => {
       return {
         state: 'done',
         detail: [...read, ...describeFailures(failures)].join('; '),
-        warning: failures.length > 0,
+        warning: failures.length > 0 && 'followed-up',
       }
     }),
     failedReads: {

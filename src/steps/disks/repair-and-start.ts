@@ -76,7 +76,7 @@ export const repairAndStartBroker = (
       return {
         state: 'done',
         detail: `NOT BACK yet: ${member()} exited, because ${logged.damage.cause}`,
-        warning: true,
+        warning: 'followed-up',
       }
     },
   })

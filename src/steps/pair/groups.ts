@@ -304,7 +304,8 @@ export const setGroups = (move: PairMove, cut: Decision<MoveCut>, groupPositions
     act: async (world, input, signal) => {
       await commitUntilSettled(world, listPositions(input), input.settle, signal)
     },
-    isWarning: (_, { running }) => running.length > 0,
+    warning: (_, { running }) =>
+      running.length > 0 && { toDo: 'check the offsets of the groups that were already running' },
     summary: (_, { running }) =>
       `committed and read back${running.length === 0 ? '' : `; NOT SET: ${joinTruncated(running)}`}`,
   })

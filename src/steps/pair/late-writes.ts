@@ -155,7 +155,7 @@ export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
     why: 'A record that a group never gets is lost to it.',
     budget: SHORT_BUDGET,
     resolve: async () => ({ target: late.value() }),
-    isWarning: ({ problem }) => problem !== null,
+    warning: ({ problem }) => problem !== null && { toDo: 'check the records that were written during the failback' },
     summary: ({ problem }) => (problem === null ? 'none has' : 'NOT VERIFIED'),
     coverage: (_, { trimmed }) =>
       trimmed.length === 0

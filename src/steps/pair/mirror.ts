@@ -491,7 +491,8 @@ export const startMirror = (move: PairMove, id: string, which: MirrorSideName): 
 
       // A run that cancels an unfinished move does not wait for a source that is down. The clients must get their old
       // cluster back even without a mirror.
-      if (isCancelling(now) && !getPair(now).source.contents.known) return { nothing: detail, warning: true }
+      if (isCancelling(now) && !getPair(now).source.contents.known)
+        return { nothing: detail, warning: { toDo: 'start the mirror once its cluster answers' } }
       // In a planned failover, assume that an incoming mirror which kdr cannot see runs as usual, unless it is paused.
       if (state === 'unknown' && move.kind === 'failover-planned' && which === 'incoming' && isPaused !== true)
         return { nothing: detail }

@@ -27,6 +27,7 @@ import { known, unknown, valueOrSafeChoice } from '../../model/known.ts'
 import { isTopicMirrored, toTargetTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import { findGroupPositions, type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
@@ -34,11 +35,13 @@ import { listTopicPartitions } from '../../survey/mirror/records.ts'
 import { toMirrorLink } from '../../survey/pair/observe-pair.ts'
 import { formatDuration, formatInstant, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { explainNoAcls } from '../restore/permissions.ts'
+import { compareSides } from './comparison.ts'
 import { type PairMove, resolveOnPair, SHORT_BUDGET, startReadDeadline } from './context.ts'
 import { listEnds, listWatchedTopics, type MoveCut } from './cut.ts'
 import { explainNoOutgoingMirror } from './mirror.ts'
 import type { SourceSettingsReader } from './settings.ts'
 import { listOpenStateLines } from './streams.ts'
+import { adviseOnUncopiedRecords, describeUncopiedTopic, type UncopiedTopics } from './uncopied-topics.ts'
 
 export interface MovePlan {
   /**
@@ -143,7 +146,9 @@ export const checkPair = (move: PairMove): Decision<MovePlan> => {
       const needsSource = move.kind === 'failback' && !getPair(now).record.known
       return refuseIfDown(now, to) ?? (needsSource ? refuseIfDown(getPair(now).source, from) : null) ?? resolve(world)
     },
-    isWarning: ({ task, leftOut }) => task === 'move' && leftOut.length > 0,
+    warning: ({ task, leftOut }) =>
+      task === 'move' &&
+      leftOut.length > 0 && { toDo: 'check whether clients need the topics that the mirror leaves out' },
     summary: ({ task, topics, leftOut }) =>
       ({
         move: `${plural(topics, 'mirrored topic')}${leftOut.length === 0 ? '' : `; NOT MIRRORED: ${joinTruncated(leftOut)}`}`,
@@ -223,20 +228,16 @@ export const forecastLoss = (move: PairMove, readSettings: SourceSettingsReader)
           signal,
         )
 
-      const { metadata, origin: settingsOrigin, commits } = await readSettings(world)
+      const settings = await readSettings(world)
+      const { metadata, origin: settingsOrigin, commits } = settings
       const {
         positions,
         missing: uncopiedPartitions,
         notes,
       } = await findGroupPositions(toMirrorLink(move.incoming, incoming), { commits }, signal)
 
-      const incompleteTopics = (metadata?.topics ?? []).filter(
-        ({ name, partitions }) =>
-          isTopicMirrored(incoming.route, null, name) &&
-          (listTopicsOf(now).get(toTargetTopic(incoming.route, name))?.partitions.length ?? 0) < partitions,
-      )
       const incompleteNames = unique([
-        ...incompleteTopics.map(({ name }) => name),
+        ...compareSides(move, now, settings).all.map(({ topic }) => topic),
         ...uncopiedPartitions.map(formatPartition),
       ])
 
@@ -282,6 +283,7 @@ const describeReread = ({ group, method, bookmarkAge, reread, rereadIfIdle }: Re
 }
 
 const MAX_LISTED_GROUPS = 15
+const MAX_LISTED_TOPICS = 10
 
 /** Returns a line for each group about the records that it will read again, the largest counts first. */
 export const listRereadLines = (groups: readonly RereadForecast[]): readonly string[] =>
@@ -297,6 +299,7 @@ export const listRereadLines = (groups: readonly RereadForecast[]): readonly str
 export const acceptFailoverLoss = (
   { incoming: { source, target: standby } }: PairMove,
   forecast: Decision<LossForecast>,
+  uncopied: Decision<UncopiedTopics>,
 ): Step =>
   act<{ readonly since: Instant | null; readonly at: Instant }>({
     id: 'accept-failover',
@@ -313,6 +316,7 @@ export const acceptFailoverLoss = (
       statement: [
         describeLastCopy(forecast.value()),
         `at least the records that ${source.cluster} took after that are missing; if its disks come back, ${nameCommand('failback')} saves them`,
+        ...uncopied.value().topics.slice(0, MAX_LISTED_TOPICS).map(describeUncopiedTopic),
         ...listRereadLines(forecast.value().groups),
         ...forecast.value().notes,
       ],
@@ -325,7 +329,21 @@ export const acceptFailoverLoss = (
     expect: (now) => now,
     done: () => ({ state: 'done', detail: describeLastCopy(forecast.value()) }),
     // kdr cannot see when the primary took its last record. So count the lost period from the last copied record until
-    // the time of the forecast.
-    lossWindow: (_, { since, at }) =>
-      since === null ? unknown('the mirror sends no heartbeats', 'mirror') : known(Math.max(0, at - since), 'mirror'),
+    // the time of the forecast. A partition that the mirror has never copied has lost its older records too.
+    lossWindow: (_, { since, at }) => {
+      if (since === null) return unknown('the mirror sends no heartbeats', 'mirror')
+      const { topics } = uncopied.value()
+      const undated = topics.find((topic) => topic.since === null)
+      if (undated !== undefined) return unknown(describeUncopiedTopic(undated), 'mirror')
+      return known(Math.max(0, at - since, ...topics.map((topic) => at - (topic.since ?? at))), 'mirror')
+    },
+    shortfalls: () =>
+      uncopied
+        .value()
+        .topics.flatMap((topic) =>
+          topic.records
+            ? shortfall('records-lost', describeUncopiedTopic(topic), { records: topic.records, accepted: true })
+            : [],
+        ),
+    followUps: () => adviseOnUncopiedRecords(standby.cluster, uncopied.value()),
   })

@@ -278,5 +278,5 @@ export const leaveOutStranded = (
     // There is nothing to change: the step exists only to get and journal the operator's approval.
     act: async () => undefined,
     expect: (now) => now,
-    done: (_, { records }) => ({ state: 'done', detail: `${plural(records, 'record')} left out`, warning: true }),
+    done: (_, { records }) => ({ state: 'done', detail: `${plural(records, 'record')} left out`, warning: 'notice' }),
   })

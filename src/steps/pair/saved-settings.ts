@@ -38,6 +38,7 @@ export const readBackedUpSettings = async (
 ) => {
   const { chosen, hasWhole } = await chooseBackups(opened, backups, signal)
   const archives = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
+    name,
     at: parseInstant(date),
     metadata: await (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal),
   }))
@@ -45,13 +46,15 @@ export const readBackedUpSettings = async (
   if (newest === undefined) return null
 
   const topics = new Map<string, TopicBackup>()
+  const backupOf = new Map<string, string>()
   const groups: KnownCommits['groups'][number][] = []
-  for (const { at, metadata } of archives) {
+  for (const { name, at, metadata } of archives) {
     for (const group of metadata.groups) {
       // Take a topic's committed offsets only from the newest backup that has the topic.
       const offsets = group.offsets.filter(({ topic }) => !topics.has(topic))
       groups.push({ ...group, at, offsets: offsets.map((row) => ({ ...row, offset: BigInt(row.offset) })) })
     }
+    for (const topic of metadata.topics) if (!topics.has(topic.name)) backupOf.set(topic.name, name)
     for (const topic of [...metadata.topics, ...(metadata.excludedTopics ?? [])])
       if (!topics.has(topic.name)) topics.set(topic.name, topic)
   }
@@ -62,6 +65,7 @@ export const readBackedUpSettings = async (
     // The committed offsets are only as recent as the oldest backup that was read.
     commits: { groups, at: Math.min(...archives.map(({ at }) => at)) },
     schemas: listExportedRecords((archives.find(({ metadata }) => metadata.schemas != null) ?? newest).metadata),
+    backupOf,
     origin: joinTruncated(chosen.map(({ name, date }) => `${name} of ${date}`)),
     incomplete: compact([
       ...chosen.map(({ name, status }) => status !== 'complete' && `${name} is incomplete`),

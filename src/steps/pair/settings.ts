@@ -45,7 +45,7 @@ import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair
 import { readBackedUpSettings } from './saved-settings.ts'
 
 /** Everything that kdr reads from the source or its backups. Other steps use the schemas and the committed offsets. */
-interface SourceSettings {
+export interface SourceSettings {
   readonly metadata: Pick<BackupMetadata, 'topics' | 'acls' | 'quotas' | 'scramUsers'> | null
   /**
    * The groups' committed offsets on the source. kdr falls back on them if it finds no better way to translate a
@@ -54,6 +54,8 @@ interface SourceSettings {
   readonly commits: KnownCommits
   /** The records of the registry's topic. */
   readonly schemas: readonly SchemaRecord[]
+  /** The newest backup with the records of each topic. Omitted if the settings come from the source itself. */
+  readonly backupOf?: ReadonlyMap<string, string>
   /** Where the settings come from, or why there are none. */
   readonly origin: string
   /** The parts that could not be read. */
@@ -332,13 +334,14 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
 
       const plan = planTopicSettings(now, metadata?.topics ?? [])
       if (plan.changes.length + plan.created.length > 0) return { target: plan }
-      if (metadata === null) return { nothing: origin, warning: true }
+      if (metadata === null)
+        return { nothing: origin, warning: { toDo: 'check min.insync.replicas and max.message.bytes of the topics' } }
 
       const topicsWithSettings = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
       const unknownTopics = joinTruncated(listMovedTopics(now).filter((topic) => !topicsWithSettings.has(topic)))
       return {
         nothing: unknownTopics === '' ? 'every topic has them' : `kdr does not know the settings of ${unknownTopics}`,
-        warning: unknownTopics !== '',
+        warning: unknownTopics !== '' && { toDo: 'check min.insync.replicas and max.message.bytes of the topics' },
       }
     }),
     preview: ({ changes, created }) => ({

@@ -56,8 +56,9 @@ import { type Coverage, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type RereadForecast, summarizeGroupPositions } from '../../survey/mirror/positions.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { listUnrestoredUsers } from '../rebuild/users-and-configs.ts'
+import { listUserItems } from '../restore/mend-missing.ts'
 import { explainNoAcls } from '../restore/permissions.ts'
+import { compareUsers } from './comparison.ts'
 import {
   isMoveProjected,
   PAIR_ASPECTS,
@@ -431,9 +432,7 @@ const listOpenItems = async (
       `not mirrored, so only on ${from.cluster}: ${joinTruncated(plan.value().leftOut)}`,
     settings.metadata === null && `kdr has brought no ACLs, quotas, settings and schemas: ${settings.origin}`,
     ...settings.incomplete,
-    ...listUnrestoredUsers(settings.metadata ?? { scramUsers: [] }, now).map(
-      ({ what, why }) => advise`${what}: ${why}`,
-    ),
+    ...listUserItems(compareUsers(now, settings).missing).map(({ what, why }) => advise`${what}: ${why}`),
     withLostRecords.length > 0 &&
       `${to.cluster} had lost records, and may now have some twice, in ${joinTruncated(withLostRecords.map(formatPartition))}`,
     ...found.value().notes,

@@ -181,7 +181,7 @@ export const compareBeforeWriteBlock = (move: PairMove): Decision<EarlyCompariso
       const partitions = rows.map((row) => (countUncopied(row) > 0 ? row : { ...row, missing: 0, problem: null }))
       return { target: { partitions } }
     }),
-    isWarning: ({ partitions }) => describeLacking(partitions) !== '',
+    warning: ({ partitions }) => describeLacking(partitions) !== '' && 'followed-up',
     summary: ({ partitions }) => {
       if (partitions.length === 0) return 'kdr compares them once the mirror has caught up'
       const problems = describeLacking(partitions)

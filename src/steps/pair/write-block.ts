@@ -228,7 +228,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       // An unplanned failover skips a write block that it cannot set safely. Later steps then stop the brokers, or have
       // the operator accept the risk.
       if (kind === 'failover' && (writeBlock.kind === 'stop' || hangsTransactions || !isSourceServing(now)))
-        return { nothing: `kdr cannot fence ${source.cluster}`, warning: true }
+        return { nothing: `kdr cannot fence ${source.cluster}`, warning: 'followed-up' }
 
       const isBlocked = writeBlock.kind === 'stop' || judgeWriteAccess(now, 'source') === 'fenced'
       if (isBlocked && getPairRecord(now).isSourceClosed) return { nothing: 'it is fenced' }
@@ -239,7 +239,7 @@ export const blockSourceWrites = (move: PairMove, guards: readonly Guard<unknown
       const unread = writeBlock.kind === 'size' ? explainUnreadSettings(getPair(now).source, blockable) : null
       if (unread === null) return { target: { topics: blockable } }
       return kind === 'failover'
-        ? { nothing: `kdr cannot fence ${source.cluster}: ${unread}`, warning: true }
+        ? { nothing: `kdr cannot fence ${source.cluster}: ${unread}`, warning: 'followed-up' }
         : { unknown: unread }
     }),
     preview: (toBlock) => ({
@@ -309,7 +309,7 @@ export const holdBrokersDown = (cluster: string): Step =>
     challenge: () => cluster,
     resolve: async (world) => {
       const now = await world.survey()
-      if (!hasFacts(now, 'members')) return { nothing: explainUnread(now, 'members').unknown, warning: true }
+      if (!hasFacts(now, 'members')) return { nothing: explainUnread(now, 'members').unknown, warning: 'followed-up' }
       const brokers = listNodesWithRole(now, 'broker').filter(canHold)
       const statefulSetOfEachBroker = brokers
         .flatMap((node) => getNodeStatefulSet(node) ?? [])
@@ -368,7 +368,11 @@ export const holdBrokersDown = (cluster: string): Step =>
     // source may take writes.
     done: (now, { sets, running }) => {
       if (!hasFacts(now, 'members'))
-        return { state: 'done', detail: `not confirmed: ${explainUnread(now, 'members').unknown}`, warning: true }
+        return {
+          state: 'done',
+          detail: `not confirmed: ${explainUnread(now, 'members').unknown}`,
+          warning: 'followed-up',
+        }
       // A broker is not held yet if its StatefulSet still has replicas, or if it is seen to run.
       const isStillUp = (node: ClusterNode) =>
         (sets.some(({ name }) => name === getNodeStatefulSet(node)?.name) &&
@@ -409,7 +413,11 @@ export const acceptUnblockedSource = (move: PairMove): Step => {
       projectRecord(projectPair(now, { growing: { source: new Set(), target: new Set() } }), { unfenced: true }),
     done: (now) =>
       getPairRecord(now).unfenced
-        ? { state: 'done', detail: `${cluster} is NOT FENCED`, warning: true }
+        ? {
+            state: 'done',
+            detail: `${cluster} is NOT FENCED`,
+            warning: { toDo: `keep all clients away from ${cluster}` },
+          }
         : { state: 'not-started', detail: 'not recorded' },
   })
 }

@@ -173,8 +173,8 @@ const copyReplicas = (disks: ReplicaDisks, plan: CopyPlanner, required: boolean)
       }))
       return { ...now, projectedCopies: [...(now.projectedCopies ?? []), ...copies] }
     },
-    isWarning: (_, { routes }) =>
-      routes.some(({ folders }) => folders.some(({ name }) => disks.listUncopied().includes(name))),
+    warning: (_, { routes }) =>
+      routes.some(({ folders }) => folders.some(({ name }) => disks.listUncopied().includes(name))) && 'followed-up',
     summary: (result) => result,
   })
 

@@ -533,7 +533,7 @@ export const checkHangingTransactions = (): Step => {
         .map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
     }),
     isRoutine: ({ hanging, blind }) => hanging.length === 0 && blind === null,
-    isWarning: ({ hanging }) => hanging.length > 0,
+    warning: ({ hanging }) => hanging.length > 0 && { toDo: 'unblock the consumers that wait for a transaction' },
     summary: ({ hanging, blind: unreadable }) => {
       if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
       return hanging.length === 0

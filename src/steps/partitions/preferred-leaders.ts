@@ -204,7 +204,10 @@ export const electPreferredLeaders = ({
         .map(({ topic, partition }) => ({ topic, partition }))
       if (partitions.length > 0) return { target: { broker, partitions } }
       if (risky.size > 0)
-        return { nothing: `NOT ELECTED: ${joinTruncatedBy(trimmed.value, describeTrimmedReplica, 3)}`, warning: true }
+        return {
+          nothing: `NOT ELECTED: ${joinTruncatedBy(trimmed.value, describeTrimmedReplica, 3)}`,
+          warning: 'followed-up',
+        }
 
       const [first] = ledByOthers.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }

@@ -628,7 +628,7 @@ export const createReplicaDisks = (
         failedReads,
         isRoutine: ({ hasFindings }) => !hasFindings,
         // The journals of older releases lack this field.
-        isWarning: (baseline) => 'hasFindings' in baseline && baseline.hasFindings,
+        warning: (baseline) => 'hasFindings' in baseline && baseline.hasFindings && 'followed-up',
         summary: ({ summary }) => summary,
       })
       decisions.push(decision)

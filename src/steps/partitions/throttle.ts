@@ -209,7 +209,7 @@ export const removeReplicationThrottle = (plan: Pick<Decision<ThrottledMovePlan>
         if (ofThisRun.length === 0)
           return {
             nothing: `this run set no throttle; kdr cannot tell whether an earlier run left one: ${now.throttles.why}`,
-            warning: true,
+            warning: { toDo: 'check with kafka-configs that no replication throttle is left' },
           }
         return { unknown: `kdr cannot tell whether a throttle is left: ${now.throttles.why}` }
       }

@@ -175,7 +175,7 @@ const waitAndRepair = (wait: ReplicaWait): readonly RunbookPart[] => {
 
       // Report the wait as done although the replicas are not in sync, so that the run goes on to the repairs.
       const detail = advise`NOT IN SYNC YET: ${stalls.length > 0 ? describeFindings(stalls) : progress.detail}`
-      return { progress: { state: 'done', detail, warning: true }, repairs }
+      return { progress: { state: 'done', detail, warning: 'followed-up' }, repairs }
     }
 
     const detectStalls = createDetector()

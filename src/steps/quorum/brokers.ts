@@ -147,7 +147,7 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
     return {
       state: 'done',
       detail: `${text} ${formatDuration(session)} after the quorum was back`,
-      warning: true,
+      warning: 'followed-up',
       measure,
     }
 

@@ -276,7 +276,7 @@ const resolveNodeStart = (
   if (findVoterObstacle(now, member) !== null && !listScaledAwayVoters(now).has(member)) {
     // The other nodes start first. A dry run does not refuse either, so that an unattended run starts them.
     const refusal = refuseVoterStarts(now, [member])
-    return isLastStart && !isProjected(now) ? refusal : { nothing: refusal.blocked, warning: true }
+    return isLastStart && !isProjected(now) ? refusal : { nothing: refusal.blocked, warning: 'followed-up' }
   }
   if (observed.state !== 'stopped' && !needsNewPod(now, observed.node))
     return { nothing: `${member} is ${observed.state}` }
@@ -406,7 +406,7 @@ export const startQuorumNode = (
       return {
         state: 'done',
         detail: advise`${progress.fatalReason}: kdr looks for the cause after the other starts`,
-        warning: true,
+        warning: 'followed-up',
       }
     },
   })
@@ -433,7 +433,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
       if (findVoterObstacle(now, member) !== null) return { nothing: `${member} was not started` }
       return fatalReason === undefined
         ? { target: { member } }
-        : { nothing: advise`${fatalReason}: kdr looks for the cause after the other starts`, warning: true }
+        : { nothing: advise`${fatalReason}: kdr looks for the cause after the other starts`, warning: 'followed-up' }
     },
     preview: (_, commands) => ({
       sentence: `wait until ${member} serves or waits for the other nodes`,
@@ -448,7 +448,7 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs, isFirstStart = false
         ? {
             state: 'done',
             detail: advise`${progress.fatalReason}: kdr checks its files once the others run`,
-            warning: true,
+            warning: 'followed-up',
           }
         : progress
     },

@@ -601,7 +601,7 @@ export const startApplications = (
       return {
         state: 'done',
         detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}`,
-        warning: givenUp.size > 0,
+        warning: givenUp.size > 0 && 'followed-up',
       }
     }),
   })

@@ -35,7 +35,11 @@ export const startOtherServices = (): Step => {
       const now = await world.survey(['applications', 'deployment'], (each) => [each.applications, each.deployment])
       // The applications must not wait for these services. The last step asks the operator to check them.
       if (!hasFacts(now, 'applications', 'deployment'))
-        return { ...explainUnread(now, 'applications', 'deployment'), mayContinue: true }
+        return {
+          ...explainUnread(now, 'applications', 'deployment'),
+          mayContinue: true,
+          toDo: 'start the other services',
+        }
       const names = listServicesToStart(now)
       return names.length === 0 ? { nothing: 'no other service of the backup is missing' } : { target: { names } }
     },
@@ -61,7 +65,7 @@ export const startOtherServices = (): Step => {
       return {
         state: 'done',
         detail: `${plural(names.length - errors.size, 'service')} started${failures}`,
-        warning: errors.size > 0,
+        warning: errors.size > 0 && { toDo: 'start the remaining services' },
       }
     }),
   })

@@ -3,16 +3,13 @@
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { listBackedUpSettings } from '../../backup/read/backup-inventory.ts'
-import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import { unique } from '../../collections.ts'
 import type { Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { toScramUserKey } from '../../model/contents.ts'
 import { describeBrokerSetting } from '../../model/inventory/describe.ts'
-import { type Known, valueOrSafeChoice } from '../../model/known.ts'
+import type { Known } from '../../model/known.ts'
 import { onRefusal } from '../../model/missed-answers.ts'
-import type { Survey } from '../../model/survey.ts'
 import type { NewScramCredential } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { plural } from '../../units.ts'
@@ -64,7 +61,10 @@ export const createMissingUsers = (
     resolve: async (world) => {
       const existing = getAccessPart(await surveyAccess(world, 'users'), 'users')
       if (!existing.known)
-        return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}`, warning: true }
+        return {
+          nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}`,
+          warning: 'followed-up',
+        }
       const missing = listMissingLogins(await read(world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
 
@@ -77,7 +77,7 @@ export const createMissingUsers = (
       const names = missing.filter(({ user }) => !withoutPassword.has(user)).map(({ name }) => name)
       const reasons = [...withoutPassword.values()]
       return names.length === 0
-        ? { nothing: `NOT CREATED: ${reasons.join('; ')}`, warning: true }
+        ? { nothing: `NOT CREATED: ${reasons.join('; ')}`, warning: 'followed-up' }
         : { target: { names, without: reasons } }
     },
     preview: (target, commands) => ({
@@ -110,23 +110,10 @@ export const createMissingUsers = (
       return {
         state: 'done',
         detail: `${plural(names.length - refused.size, 'SCRAM login')} created${notCreated}`,
-        warning: problems.length > 0,
+        warning: problems.length > 0 && 'followed-up',
       }
     },
   })
-}
-
-/** Returns a report item for each user of the backup that still cannot log in. */
-export const listUnrestoredUsers = (
-  saved: Pick<BackupMetadata, 'scramUsers'>,
-  now: Survey,
-): readonly NotRestoredItem[] => {
-  const existing = getAccessPart(now, 'users')
-  const missing = listMissingLogins(saved, valueOrSafeChoice(existing, new Set<string>()))
-  const why = !existing.known
-    ? `kdr could not read whether it exists: ${existing.why}`
-    : 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs'
-  return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))
 }
 
 export const restoreBrokerSettings = (restore: RestoreContext): Step => {
@@ -144,7 +131,7 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       if (!existing.known)
         return {
           nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}`,
-          warning: true,
+          warning: 'followed-up',
         }
       const names = listBackedUpSettings(metadata).flatMap(({ name, value }) =>
         value === null || existing.value.has(name) ? [] : [name],
@@ -181,22 +168,8 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       return {
         state: 'done',
         detail: `${plural(names.length - refused.size, 'setting')} restored${notSet}`,
-        warning: refused.size > 0,
+        warning: refused.size > 0 && 'followed-up',
       }
     },
   })
-}
-
-/** Returns a report item for each setting that is still missing: secrets, and those that Kafka has refused. */
-export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): readonly NotRestoredItem[] => {
-  const existing = getAccessPart(now, 'settings')
-  const whyMissing = existing.known
-    ? 'it could not be set: the run shows why'
-    : `kdr could not read whether it is set: ${existing.why}`
-  return listBackedUpSettings(saved)
-    .filter(({ name }) => !existing.known || !existing.value.has(name))
-    .map(({ key, broker, value }) => ({
-      what: describeBrokerSetting(key, broker),
-      why: value === null ? 'Kafka does not reveal secrets: set this one again' : whyMissing,
-    }))
 }

@@ -317,7 +317,7 @@ const importSchemas = (incident: RegistryDecision): Step => {
             ...describeLeftOut(leftOut),
           ].join('; '),
           measure,
-          ...(leftOut.length > 0 && { warning: true }),
+          ...(leftOut.length > 0 && { warning: { toDo: 'complete the import by hand' } }),
         }
 
       return {

@@ -115,7 +115,10 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
       if (isProjected(await world.survey([]))) return { target: { settings: wanted } }
       const { missing, unreadable } = await compareClientSettings(world, wanted)
       if (unreadable !== null)
-        return { nothing: `they could not be read, so kdr changes none: ${unreadable}`, warning: true }
+        return {
+          nothing: `they could not be read, so kdr changes none: ${unreadable}`,
+          warning: { toDo: 'check the settings of groups and client metrics' },
+        }
       return missing.length === 0 ? { nothing: 'every setting is already there' } : { target: { settings: missing } }
     },
     preview: ({ settings }, commands) => ({
@@ -136,7 +139,8 @@ export const restoreClientSettings = (restore: RestoreContext): Step =>
       const problems = [...results.flatMap(({ refusal }) => refusal ?? []), ...missing.map(describeResource)]
       return { made: accepted.length - missing.length, problems }
     },
-    isWarning: ({ problems }) => problems.length > 0,
+    warning: ({ problems }) =>
+      problems.length > 0 && { toDo: 'set the remaining settings of groups and client metrics' },
     summary: ({ made, problems }) =>
       `${plural(made, 'change')} made${problems.length === 0 ? '' : `; NOT SET: ${joinTruncated(problems)}`}`,
   })

@@ -500,7 +500,11 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
         return { state: 'not-started', detail: `${joinTruncated(missing, 3)} do not have their offsets yet` }
       const count = plural(groupPlan.value().groups.length - refused.size, 'group')
       const notSet = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 3)}`
-      return { state: 'done', detail: `${count} at the next unread record${notSet}`, warning: refused.size > 0 }
+      return {
+        state: 'done',
+        detail: `${count} at the next unread record${notSet}`,
+        warning: refused.size > 0 && 'followed-up',
+      }
     },
   })
 }

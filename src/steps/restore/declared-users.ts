@@ -61,7 +61,10 @@ export const listRemovedAccess = async (
  * Predicts which of the restored ACLs, quotas and users the user operator will remove (`removed`), and which it will
  * leave alone although nothing declares them (`tolerated`). Returns null if there is no such operator or access.
  */
-const forecastRestoredAccess = async (restore: RestoreContext, world: ReadWorld): Promise<AccessForecast | null> => {
+export const forecastRestoredAccess = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+): Promise<AccessForecast | null> => {
   if (!restoresMetadata(restore) || world.platform.declarations === undefined) return null
   const { acls, quotas, scramUsers } = await readChosenMetadata(restore, world)
   const { topics, topicPrefix } = restore.options
@@ -155,7 +158,7 @@ export const waitForOperators = (restore: RestoreContext): Step =>
       return {
         state: 'done',
         detail: unobserved.length > 0 ? detail : 'the operators have had their turn',
-        warning: unobserved.length > 0,
+        warning: unobserved.length > 0 && { toDo: 'check the settings of the topics once their operator runs' },
       }
     },
   })

@@ -257,7 +257,7 @@ const fenceClients = (plan: Decision<FencePlan>, receipt: Receipt<FenceReceipt>)
         const fence = planFenceAcls({ ...toRequest(plan.value()), live, deniable: [ANY_USER], knownTopics })
         return [...live, ...fence]
       }),
-    isWarning: ({ obstacle }) => obstacle !== null || plan.value().doubt !== null,
+    warning: ({ obstacle }) => (obstacle !== null || plan.value().doubt !== null) && 'followed-up',
     summary: ({ obstacle }) =>
       obstacle === null
         ? compact(['the DENY ACLs exist', plan.value().doubt]).join(', but ')

@@ -9,6 +9,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
+import { nameRefusedSetting } from '../../backup/restore/options.ts'
 import type {
   FittedTopic,
   PartitionRestoreFacts,
@@ -166,7 +167,7 @@ const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: Topi
     const why = kind === 'changeable' && isLoaded ? null : await explainUnusable(rules, key, value)
     if (why === null) configs[key] = value
     else if (isEssential(key, value)) throw new UnfitTopicError(`it cannot have ${key}=${value}: ${why}`)
-    else notRestored.push({ what: `topic ${target}: ${key}=${value}`, why })
+    else notRestored.push({ what: nameRefusedSetting(target, key, value), why })
   }
   return { configs, notRestored }
 }

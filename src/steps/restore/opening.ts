@@ -97,7 +97,7 @@ export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGro
       if (!live.known) return { unknown: `consumer groups could not be read: ${live.why}` }
       const groups = toReset.filter((group) => isKnownFalse(hasConsumers(now, group)))
       return groups.length === 0
-        ? { nothing: `the consumers of ${joinTruncated(toReset)} still run`, warning: true }
+        ? { nothing: `the consumers of ${joinTruncated(toReset)} still run`, warning: 'followed-up' }
         : { target: { groups } }
     },
     preview: ({ groups }) => ({
@@ -117,7 +117,7 @@ export const resetEarlyGroups = ({ next, groups: plan, listEarlyGroups, resetGro
       listEarlyGroups().map(({ group }) =>
         shortfall('doubt', `group ${group} read during the restore, and may process records twice`),
       ),
-    isWarning: ({ refusals }) => refusals.length > 0,
+    warning: ({ refusals }) => refusals.length > 0 && 'followed-up',
     summary: ({ groups, refusals }) =>
       compact([
         `${plural(groups.length, 'group')} set`,

@@ -246,7 +246,7 @@ const checkAllExist = (
   return {
     state: 'done',
     detail: plural(kept.length, `${noun} exists`, `${noun}s exist`) + undeclared,
-    warning: kept.length < names.length,
+    warning: kept.length < names.length && 'followed-up',
   }
 }
 
@@ -268,7 +268,8 @@ export const createMissingQuotas = (
       const selected = quotas.flatMap(toQuotaKeys)
       const now = await world.survey(['rights'])
       const noQuotas = findLack(now, 'quotas')
-      if (noQuotas !== null) return { nothing: `this cluster has no quotas: ${noQuotas}`, warning: selected.length > 0 }
+      if (noQuotas !== null)
+        return { nothing: `this cluster has no quotas: ${noQuotas}`, warning: selected.length > 0 && 'followed-up' }
       const existing = getAccessPart(now, 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
       const missing = selected.filter((name) => !existing.value.has(name))

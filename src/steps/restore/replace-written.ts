@@ -169,7 +169,7 @@ export const saveWrittenTopics = ({ backup, live, silent, saveResult }: Attempt)
         return { detail: `NOT SAVED: ${error.message}`, obstacles: topics.map((topic) => ({ topic, why })) }
       }
     },
-    isWarning: ({ obstacles }) => obstacles.length > 0,
+    warning: ({ obstacles }) => obstacles.length > 0 && 'followed-up',
     summary: ({ detail }) => detail,
   })
 

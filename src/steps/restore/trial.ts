@@ -410,7 +410,7 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
 
   const skip = (untried: string) => {
     result = { untried }
-    return { nothing: `not tried: ${untried}`, warning: true }
+    return { nothing: `not tried: ${untried}`, warning: 'notice' as const }
   }
 
   const chooseTarget = async (world: ReadWorld) => {
@@ -476,7 +476,11 @@ export const tryTarget = (restore: Pick<RestoreContext, 'options' | 'open' | 'ch
     done: () => {
       if (result === null) return { state: 'not-started', detail: 'not tried' }
       const outcome = 'untried' in result ? `not tried: ${result.untried}` : 'the plan follows what it showed'
-      return { state: 'done', detail: outcome + leftover, warning: 'untried' in result || leftover !== '' }
+      return {
+        state: 'done',
+        detail: outcome + leftover,
+        warning: leftover === '' ? 'untried' in result && 'notice' : { toDo: 'delete the topic of the trial' },
+      }
     },
   })
   return { step, result: () => result, isPending: () => isNeeded && result === null }

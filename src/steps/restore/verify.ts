@@ -6,7 +6,7 @@
 //
 // A partition that cannot be read never passes. `kdr backup verify --level record` compares every record.
 
-import { type BackupMetadata, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
+import { getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
 import { decodeGap, withoutArchiveName } from '../../backup/format/stored-reasons.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
@@ -33,8 +33,7 @@ import {
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { advise, kdr, kdrNext, spellCommands } from '../../model/advice.ts'
-import { findLack } from '../../model/capabilities.ts'
+import { advise, kdrNext, spellCommands } from '../../model/advice.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { findTopicId } from '../../model/facts.ts'
@@ -47,6 +46,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
+import type { RestoreComparison } from './comparison.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
 import { type GroupRestorePlan, listUnrestoredShareGroups } from './consumer-groups.ts'
 import {
@@ -63,9 +63,7 @@ import {
   openChosenChain,
   openStoredPartitions,
   type RestoreContext,
-  readChosenMetadata,
   restoresData,
-  restoresMetadata,
   toStepId,
   toTargetPartition,
   VERIFY_STEP_ID,
@@ -73,9 +71,7 @@ import {
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
-import { explainNoAcls, selectAclsToRestore, selectQuotasToRestore } from './permissions.ts'
 import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
-import { restoresSchemas } from './schemas.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
 
@@ -369,41 +365,6 @@ const listBackupGaps = async (
   )
 }
 
-/** Lists the metadata that this restore did not bring back, apart from what no restore can. */
-type UnrestoredLister = (metadata: BackupMetadata, now: Survey) => readonly NotRestoredItem[]
-
-const listUnrestoredPasswords: UnrestoredLister = ({ scramUsers }) =>
-  scramUsers.map(({ user, mechanisms }) => ({
-    what: `user ${user}`,
-    why:
-      'Kafka does not reveal passwords: set the password again ' +
-      `(${mechanisms.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')})`,
-  }))
-
-const listUnrestoredMetadata = (
-  restore: RestoreContext,
-  metadata: BackupMetadata,
-  now: Survey,
-  listUnrestored: UnrestoredLister,
-): readonly NotRestoredItem[] => {
-  const [noAcls, noQuotas] = [explainNoAcls(now), findLack(now, 'quotas')]
-  const skippedAcls = metadata.acls.length - (noAcls === null ? selectAclsToRestore(restore, metadata.acls).length : 0)
-  const skippedQuotas =
-    metadata.quotas.length - (noQuotas === null ? selectQuotasToRestore(restore, metadata.quotas).length : 0)
-  const partialReason = 'only part of the backup was restored, or the topics have new names'
-  const skipsSchemas = metadata.schemas != null && !restoresSchemas(restore, metadata)
-
-  return compact([
-    skippedAcls > 0 && { what: plural(skippedAcls, 'ACL'), why: noAcls ?? partialReason },
-    skippedQuotas > 0 && { what: plural(skippedQuotas, 'quota'), why: noQuotas ?? partialReason },
-    ...listUnrestored(metadata, now),
-    skipsSchemas && {
-      what: 'schemas',
-      why: advise`restore them with ${kdr('recover', 'schema-registry', '--backup', restore.options.name)}`,
-    },
-  ])
-}
-
 const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRestoredItem[] =>
   compact([
     ...(options.earlierTopics ?? []),
@@ -422,7 +383,7 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
 export const reportRestore = (
   restore: RestoreContext,
   groupPlan: Pick<Decision<GroupRestorePlan>, 'value'>,
-  listUnrestored = listUnrestoredPasswords,
+  comparison: RestoreComparison,
 ): Step =>
   decide<RestoreReport & { readonly shortfalls: readonly Shortfall[] }>({
     id: RESTORE_REPORT_STEP_ID,
@@ -442,6 +403,7 @@ export const reportRestore = (
       const plan = restore.plan.value()
       const chain = await openChosenChain(restore, world, signal)
       const consistency = await judgeRestoreConsistency(chain, plan, signal)
+      const compared = await comparison.getLatest(world, now)
       const shareGroups = listUnrestoredShareGroups(now, groupPlan.value())
       const settings = await listUnrestoredClientSettings(restore, world)
       const operatorChanges = listOperatorChanges(restore, now)
@@ -474,7 +436,7 @@ export const reportRestore = (
         name,
         what: restore.options.what,
         status: getBackupStatus({
-          status: shortfalls.length > 0 ? 'incomplete' : 'complete',
+          status: shortfalls.length + compared.shortfalls.length > 0 ? 'incomplete' : 'complete',
           // Without topics, the verified ACLs and quotas are the evidence.
           topics: restoresNoTopic(restore.options) ? 1 : plan.topics.length,
         }),
@@ -493,9 +455,7 @@ export const reportRestore = (
           ...listUnsavedParts(chain),
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
-          ...(restoresMetadata(restore)
-            ? listUnrestoredMetadata(restore, await readChosenMetadata(restore, world, signal), now, listUnrestored)
-            : []),
+          ...compared.notRestored,
           ...groupPlan.value().notRestored,
           ...shareGroups,
           ...settings.lost,

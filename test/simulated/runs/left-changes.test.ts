@@ -21,7 +21,7 @@ import { RUNBOOK_CASES } from '../runbook-cases.ts'
 const REPAIRS = `
   abort-transactions accept-failover accept-loss accept-unfenced allow-connect-reads cancel-leaderless-moves
   cancel-moves clear-leftovers commit-groups confirm-connect-stopped copy-longer-replicas copy-replicas copy-schemas
-  copy-topic-settings create-empty-topics delete-returned-filler elect-beside-lost elect-preferred
+  copy-topic-settings create-empty-topics create-uncopied-topics delete-returned-filler elect-beside-lost elect-preferred
   empty-foreign-member first-commit-groups first-delete-returned-filler grow-volume import-schemas
   install-metadata-log leave-damaged-copies leave-out-stranded lift-cancelled-throttle lift-leftover-throttle
   move-files-aside move-replicas

@@ -23,6 +23,7 @@ import {
 } from '../connection/routing.ts'
 import {
   type CreatableTopic,
+  CreatePartitions,
   CreateTopics,
   DeleteRecords,
   DeleteTopics,
@@ -94,10 +95,10 @@ const measureWorkLeft = async (
  */
 const waitUntilWritable = async (
   cluster: ClusterClient,
-  topics: readonly CreatableTopic[],
+  partitionCounts: readonly (readonly [string, number])[],
   signal: AbortSignal,
 ): Promise<void> => {
-  const pendingTopics = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
+  const pendingTopics = new Map(partitionCounts)
   let lowestTotal = Number.POSITIVE_INFINITY
   const hasProgressed = async (): Promise<boolean> => {
     const unmet = await measureWorkLeft(cluster, pendingTopics, signal)
@@ -171,7 +172,8 @@ const createTopicsAndWait = async (
     for (const outcome of await createTopicBatch(controller, request, signal))
       if (!NON_REFUSAL_CODES.includes(outcome.error)) refused.set(outcome.name, outcome)
   const accepted = topics.filter(({ name }) => !refused.has(name))
-  await waitUntilWritable(cluster, accepted, signal)
+  const counts = accepted.map((topic) => [topic.name, countNewPartitions(topic)] as const)
+  await waitUntilWritable(cluster, counts, signal)
   return [...refused.values()]
 }
 
@@ -187,6 +189,25 @@ export const createKafkaTopics = async (
       formatKafkaError(error, message),
     ]),
   )
+
+/** Raises partition counts, and returns Kafka's error text for each refused topic. The others are then writable. */
+export const createKafkaPartitions = async (
+  cluster: ClusterClient,
+  counts: ReadonlyMap<string, number>,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> => {
+  const refused = new Map<string, string>()
+  const controller = openControllerChannel(cluster)
+  for (const [name, partitions] of counts) {
+    const request = { topics: [{ name, partitions }], timeout: CONTROLLER_TIMEOUT_MS }
+    const { answer } = await requestFromController(controller, CreatePartitions, request, signal)
+    for (const { error, message } of answer)
+      if (error !== 0 && error !== REQUEST_TIMED_OUT) refused.set(name, formatKafkaError(error, message))
+  }
+  const accepted = [...counts].filter(([name]) => !refused.has(name))
+  await waitUntilWritable(cluster, accepted, signal)
+  return refused
+}
 
 /** Returns Kafka's error text for each topic that it would refuse to create. Nothing is created. */
 export const validateNewTopics = async (

@@ -78,6 +78,19 @@ export const CreateTopics = defineMessage({
   ),
 })
 
+/** Raises the partition counts of topics. The controller places the replicas: `assignments` is a null array. */
+export const CreatePartitions = defineMessage({
+  name: 'CreatePartitions',
+  key: 37,
+  version: 2,
+  request: struct({
+    topics: structs({ name: str, partitions: i32, assignments: fixed(i8, 0) }),
+    timeout: i32,
+    validateOnly: fixed(bool, false),
+  }),
+  response: throttled(structs({ name: str, ...STATUS_FIELDS })),
+})
+
 export const DeleteTopics = defineMessage({
   name: 'DeleteTopics',
   key: 20,

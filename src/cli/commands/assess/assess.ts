@@ -46,6 +46,7 @@ import { withClusterName } from '../../wiring/cluster-names.ts'
 import { saveNodes } from '../../wiring/saved-nodes.ts'
 import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
 import { findAssessBaseline, parseAgainstFlag } from './baseline.ts'
+import { compareWithBaseline } from './comparison.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
 export const spec = defineCommand({
@@ -89,8 +90,8 @@ interface AssessRequest {
 
 interface AssessResult {
   readonly assessment: LossAssessment
-  /** Why kdr chose the baseline, if the operator named none. */
-  readonly because: string | null
+  /** The baseline after which the assessment is named. */
+  readonly against: ChosenBaseline
 }
 
 /** Compares the cluster with one baseline. If that is another cluster, the records of both are compared too. */
@@ -104,7 +105,7 @@ const assessAgainst = async (
   const assessment = await assessLosses(ports.kafka, { against, now, restored }, signal)
   // `--against cluster:NAME` may name this very cluster. There are no records of another one to compare then.
   const isItself = against.name === now.cluster && against.survey.clusterId === now.clusterId
-  if (against.kind !== 'cluster' || isItself) return { assessment, because: against.because }
+  if (against.kind !== 'cluster' || isItself) return { assessment, against }
 
   const partitions = await withWorld(withClusterName(invocation, against.name), 'read', (other) =>
     assessCopies(
@@ -115,7 +116,7 @@ const assessAgainst = async (
   )
   // Judge by the compared records, because the offsets of a mirrored cluster can look complete while records are
   // missing.
-  return { assessment: concludeAssessment({ ...assessment, partitions, changed: 0 }), because: against.because }
+  return { assessment: concludeAssessment({ ...assessment, partitions, changed: 0 }), against }
 }
 
 /**
@@ -127,7 +128,7 @@ const compareWithOneBaseline = async (
   latestRuns: readonly RecordedRecovery[],
 ): Promise<AssessResult> => {
   const { invocation, now, restored, recoveries } = request
-  const { assessment, because } = await assessAgainst(
+  const { assessment, against } = await assessAgainst(
     request,
     await findAssessBaseline(invocation, { now, restored, recovery: latestRuns[0] ?? null }),
   )
@@ -143,7 +144,7 @@ const compareWithOneBaseline = async (
       : listStaleBaselineDoubts(assessment, Math.min(time, now.takenAt), 'the time that you named')),
     ...laterRunsWithLoss.flatMap((recovery) => listBaselineDoubts(assessment, recovery, recoveries)),
   ]
-  return { assessment: mergeAssessments(assessment, [], doubts), because }
+  return { assessment: mergeAssessments(assessment, [], doubts), against }
 }
 
 /** Compares the cluster with the last baseline before each run of the latest recovery, and merges the results. */
@@ -175,11 +176,15 @@ const compareWithEachRun = async (
     doubts.push(...listBaselineDoubts(result.assessment, recovery, recoveries))
   }
 
-  const [first, ...others] = Array.from(resultsByBaseline.values(), ({ assessment }) => assessment)
+  const [first, ...others] = resultsByBaseline.values()
   // Nothing was compared if there was no recent recovery, or if the loop has skipped all of its runs.
   if (first === undefined) return compareWithOneBaseline(request, latestRuns)
-  const assessment = mergeAssessments(first, others, doubts)
-  return { assessment, because: resultsByBaseline.get(assessment.against.name)?.because ?? null }
+  const assessment = mergeAssessments(
+    first.assessment,
+    others.map((each) => each.assessment),
+    doubts,
+  )
+  return { assessment, against: (resultsByBaseline.get(assessment.against.name) ?? first).against }
 }
 
 /**
@@ -336,22 +341,24 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
     busy.update('looking for an earlier saved state or backup')
 
     const past = { restored: listRestoredTopics(runs), recoveries: listRecordedRecoveries(runs, world.name) }
-    const { assessment, because } = await compareWithBaselines({
+    const { assessment, against } = await compareWithBaselines({
       invocation,
       ports: world.ports,
       now,
       ...past,
       onProgress: (text) => busy.update(text),
     })
+    busy.update('comparing settings, ACLs, users, quotas and schemas')
+    const comparison = await compareWithBaseline(invocation, world, against, now)
     busy.close()
 
-    if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment))
+    if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment, comparison))
     else if (terminal.format === 'csv') printLines(terminal, formatAssessmentCsv(assessment))
     else
       printLines(
         terminal,
-        formatAssessment(assessment, {
-          because,
+        formatAssessment(assessment, comparison, {
+          because: against.because,
           commands: world.ports.platform.commands,
           style,
           columns: terminal.columns,

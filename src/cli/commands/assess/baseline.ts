@@ -92,7 +92,7 @@ const surveyOtherCluster = (invocation: Invocation, name: string, ownCluster: st
 const readSurveyFile = async (path: string): Promise<SavedSurvey> =>
   decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
 
-const isArchiveFileName = (name: string): boolean => /\.tar\.gz$|\.manifest\.json$/.test(name)
+export const isArchiveFileName = (name: string): boolean => /\.tar\.gz$|\.manifest\.json$/.test(name)
 
 /** Reads the baseline that `--against` names: a survey in a local file, or a survey or backup in the store. */
 const readNamedBaseline = async (

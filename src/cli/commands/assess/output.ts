@@ -7,12 +7,15 @@ import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../ju
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
 import { advise, kdr, type Message } from '../../../model/advice.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
+import type { MissingItem } from '../../../model/inventory/compare.ts'
+import { describeMissing, describeUncompared } from '../../../model/inventory/describe.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import { nameBaselineKind } from '../../../model/saved-survey.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { formatLabelledValues, formatThousands, formatUtcTime, type TextStyle, wrapText } from '../../output/text.ts'
+import type { BaselineComparison } from './comparison.ts'
 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
 
@@ -26,8 +29,14 @@ const listUnchecked = ({ doubts, groupsUnchecked, examined, partitions, against 
     groupsUnchecked,
   ])
 
+const toMissingJson = (item: MissingItem) => ({
+  ...item,
+  ...(item.kind === 'group' && { offsets: item.offsets.map((row) => ({ ...row, offset: row.offset.toString() })) }),
+  what: describeMissing([item])[0],
+})
+
 /** Returns the JSON document of an assessment, which docs/reference/json.md describes. */
-export const toAssessmentJson = (assessment: LossAssessment): unknown => {
+export const toAssessmentJson = (assessment: LossAssessment, comparison: BaselineComparison): unknown => {
   const { cluster, verdict, examined, against, alsoAgainst, window, records, partitions, groups } = assessment
   return {
     schema: 'kdr/assessment/1',
@@ -57,6 +66,7 @@ export const toAssessmentJson = (assessment: LossAssessment): unknown => {
         offset: offset.toString(),
         state,
       })) ?? null,
+    comparison: { ...comparison, missing: comparison.missing.map(toMissingJson) },
   }
 }
 
@@ -172,8 +182,18 @@ const formatGroupProblems = (
   ])
 }
 
+const formatMissing = ({ missing }: BaselineComparison, columns: number): readonly string[] =>
+  missing.length === 0
+    ? []
+    : [
+        '',
+        'Missing or changed:',
+        ...describeMissing(missing, MAX_ROWS).flatMap((text) => wrapText(text, columns, '  ', '    ')),
+      ]
+
 const formatHeadline = (
   { verdict, examined, groups, against, records: { lost, sure } }: LossAssessment,
+  { missing }: BaselineComparison,
   style: TextStyle,
 ): string => {
   if (lost === null) return style.yellow(`${style.warn} kdr cannot tell whether records were lost`)
@@ -183,6 +203,8 @@ const formatHeadline = (
     return style.yellow(
       `${style.warn} No record was lost, but see ${plural(groups.length, 'offset')} of consumer groups below`,
     )
+  if (lost === 0 && missing.length > 0)
+    return style.yellow(`${style.warn} No record was lost, but see below what is missing or changed`)
   if (lost === 0)
     return style.green(
       `${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${formatUtcTime(against.takenAt)}`,
@@ -212,6 +234,7 @@ export interface AssessmentLayout {
 /** Formats an assessment for people: the result, what was compared, and the affected partitions and groups. */
 export const formatAssessment = (
   assessment: LossAssessment,
+  comparison: BaselineComparison,
   { because, commands, style, columns }: AssessmentLayout,
 ): readonly Message[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
@@ -227,18 +250,24 @@ export const formatAssessment = (
     ['cluster', cluster],
     ['against', `${nameBaselineKind(against.kind)} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${nameBaselineKind(kind)} ${name}`] as const),
+    against.kind === 'survey' &&
+      comparison.backup !== null &&
+      (['metadata', `against backup ${comparison.backup}`] as const),
     ['as of', `${formatUtcTime(against.takenAt)}; later records are not counted`],
     lossPeriod !== null && (['written', lossPeriod] as const),
     ['partitions', partitions.length === 0 ? 'none' : formatStateCounts(partitions)],
-    ...[...listUnchecked(assessment), ...newerRecordsCaveat].map((text) => ['not checked', text] as const),
+    ...[...listUnchecked(assessment), ...newerRecordsCaveat, ...describeUncompared(comparison.uncompared)].map(
+      (text) => ['not checked', text] as const,
+    ),
   ])
 
   const needsSurveys = against.kind === 'backup' && assessment.records.lost === null
   return [
-    formatHeadline(assessment, style),
+    formatHeadline(assessment, comparison, style),
     ...formatLabelledValues(facts, columns),
     ...formatPartitionLosses(partitions, columns),
     ...formatGroupProblems(groups, commands, columns),
+    ...formatMissing(comparison, columns),
     ...(needsSurveys
       ? ['', advise`From now on, run ${kdr('assess', '--save')} every minute: kdr can then compare with a saved state.`]
       : []),

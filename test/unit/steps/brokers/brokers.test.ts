@@ -151,7 +151,7 @@ describe('the start of a failed broker', () => {
     if ('target' in found) await step.act(world, found.target, NO_ABORT)
     expect(await resolve(startFailedBroker({ ...own, arrivals: watchArrivals() }), later)).toMatchObject({
       nothing: expect.stringContaining('died again'),
-      warning: true,
+      warning: 'followed-up',
     })
     // Alone, or in the next run, it is asked again.
     expect(await resolve(startFailedBroker(own), later)).toHaveProperty('target')

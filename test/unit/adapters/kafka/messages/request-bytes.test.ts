@@ -34,6 +34,7 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   ConsumerGroupDescribe: ['g'],
   DeleteAcls: [{ resourceType: 'TOPIC', resourceName: 't', patternType: 'PREFIXED', ...entry }],
   CreateAcls: [{ resourceType: 'GROUP', resourceName: 'g', patternType: 'PREFIXED', ...entry }],
+  CreatePartitions: { topics: [{ name: 'a', partitions: 3 }], timeout: 9 },
   CreateTopics: { topics: newTopics, timeout: 9, validateOnly: true },
   DeleteRecords: { rows: withFields({ before: 5n }), timeout: 9 },
   DeleteTopics: { names: ['a', 'b'], timeout: 9 },

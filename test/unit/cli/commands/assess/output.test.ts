@@ -12,6 +12,8 @@ import type { PartitionAssessment } from '../../../../../src/judgement/loss/part
 import { spellCommands } from '../../../../../src/model/advice.ts'
 import type { PlatformCommands } from '../../../../../src/ports/platform.ts'
 
+const NOTHING_MISSING = { backup: null, missing: [], uncompared: [] }
+
 const AT = Date.UTC(2026, 10, 23, 3)
 const partition = (number: number, more: Partial<PartitionAssessment> = {}): PartitionAssessment => ({
   topic: 'a-team-with-a-long-name.orders.by-region',
@@ -46,7 +48,7 @@ const commands = { kafka: (tool: string, args: readonly string[]) => [tool, ...a
 describe('the output of kdr assess', () => {
   it('fits 80 columns, except for a command that the user is meant to copy', async () => {
     const lines = spellCommands(
-      formatAssessment(assessment, {
+      formatAssessment(assessment, NOTHING_MISSING, {
         because: 'the newest',
         commands,
         style: await loadTextStyle({ colour: false, unicode: true }),
@@ -62,7 +64,7 @@ describe('the output of kdr assess', () => {
   })
 
   it('has the JSON fields that scripts use', () => {
-    expect(toAssessmentJson(assessment)).toMatchObject({
+    expect(toAssessmentJson(assessment, NOTHING_MISSING)).toMatchObject({
       schema: 'kdr/assessment/1',
       window: { from: '2026-11-23T02:58:30.000Z', to: '2026-11-23T03:00:00.000Z', seconds: 90 },
       records: { lost: 3000, sure: true },

@@ -1,0 +1,280 @@
+// Finds and judges the differences between a backup and the cluster into which it was restored. All functions are pure.
+//
+// The expected side comes from the backup and the operator's options, so that a mistake of the plan shows too. The plan
+// only explains differences: it tells where a load began, what kdr has announced, and what it has already verified.
+import type { ArchiveManifest, BackupMetadata } from '../../backup/format/manifest.ts'
+import { metadataToInventory, toInventoryTopic } from '../../backup/read/backup-inventory.ts'
+import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
+import { nameRefusedSetting, type RestoreChain, type RestoreOptions } from '../../backup/restore/options.ts'
+import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
+import type { RestoreRun } from '../../backup/restore/restore-run.ts'
+import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
+import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
+import { groupBy, sumBy } from '../../collections.ts'
+import { findLack } from '../../model/capabilities.ts'
+import { type ClientAccess, findBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import {
+  compareInventories,
+  type MissingItem,
+  type MissingKind,
+  type MissingOfKind,
+} from '../../model/inventory/compare.ts'
+import { type Inventory, type InventoryTopic, surveyToInventory } from '../../model/inventory/inventory.ts'
+import { known, mapKnown } from '../../model/known.ts'
+import { PartitionMap } from '../../model/partitions.ts'
+import { isQuotaAmong } from '../../model/quotas.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { GroupRestorePlan } from './consumer-groups.ts'
+import {
+  findDeclaredTopic,
+  indexStoredPartitions,
+  indexTopicPlans,
+  restoresData,
+  restoresMetadata,
+  toTargetPartition,
+} from './context.ts'
+import { explainNoAcls, selectAclsOfTopics } from './permissions.ts'
+import { restoresSchemas } from './schemas.ts'
+import { selectTopicsWithoutRecords } from './topics-without-records.ts'
+
+export interface RestoreFacts {
+  readonly options: RestoreOptions
+  readonly isRebuild: boolean
+  readonly chain: RestoreChain
+  readonly manifest: ArchiveManifest
+  readonly metadata: BackupMetadata
+  readonly now: Survey
+  /** The schemas in the cluster, or null if the run restores them later. */
+  readonly schemas: Inventory['schemas'] | null
+  readonly plan: RestorePlan
+  readonly groups: GroupRestorePlan
+  /** Whether the run has seen that the topics have their planned settings. */
+  readonly isVerified: boolean
+  /** The topics that this run has opened to clients. */
+  readonly opened: ReadonlySet<string>
+  /** Returns the last restore, this one included, whose journal says that it has opened the topic. */
+  readonly findOpener: (topic: string) => RestoreRun | undefined
+  /** The access that a Kubernetes operator removes. The report of the restore says how to keep it. */
+  readonly undeclared: readonly ClientAccess[]
+}
+
+/**
+ * - `missing`: the restore is incomplete without it.
+ * - `to-do`: the operator has chosen a target that cannot have it, or has asked for ACLs and quotas alone.
+ * - `not-requested`: it belongs to the whole cluster, and the operator has asked only for some topics.
+ * - `explained`: it was chosen or changed on purpose, or another task of the run reports it.
+ */
+type DifferenceClass = 'missing' | 'to-do' | 'not-requested' | 'explained'
+
+type PartitionPlans = PartitionMap<PartitionRestorePlan>
+
+/** Without reading records, only the segments that end before --to-time can be counted. The plan has read the others. */
+const countExpectedRecords = ({ toTime }: RestoreOptions, stored: StoredPartition, planned = 0): number => {
+  if (toTime === null || stored.maxTimestamp <= toTime) return stored.records
+  const certain = sumBy(stored.segments, ({ segment }) => (segment.maxTimestamp <= toTime ? segment.records : 0))
+  return Math.max(certain, Math.min(planned, stored.records))
+}
+
+/** Returns what the cluster should have, with the names and settings that the topics get there. */
+const buildExpected = (facts: RestoreFacts, selected: readonly TopicToRestore[], plans: PartitionPlans): Inventory => {
+  const { options, manifest, metadata, now } = facts
+  const loaded = new Map(restoresData(facts) ? selected.map(({ source, name }) => [source.name, name]) : [])
+  const stored = indexStoredPartitions(facts.chain, [...loaded.keys()])
+  const toTopic = ({ name, source }: TopicToRestore): InventoryTopic => {
+    const logs = Array.from({ length: source.partitions }, (_, partition) => {
+      const saved = stored.get({ topic: source.name, partition })
+      const records = saved ? countExpectedRecords(options, saved, plans.get({ topic: name, partition })?.records) : 0
+      return known({ start: saved?.first ?? 0n, end: saved?.end ?? 0n, records }, manifest.name)
+    })
+    const live = now.contents.known ? now.contents.value.topics.get(name) : undefined
+    const wanted = (restoresMetadata(facts) && source.configs) || {}
+    const { configs } = buildFinalTopicConfigs(
+      name,
+      wanted,
+      (live ?? source).replicationFactor,
+      findBrokerDefaults(now.contents),
+    )
+    const portable = Object.entries(configs).filter(([key]) => key in wanted)
+    return toInventoryTopic({ ...source, configs: Object.fromEntries(portable) }, logs)
+  }
+
+  const backup = metadataToInventory(manifest, metadata)
+  const groups = [...(options.groups && backup.groups.known ? backup.groups.value : [])].map(([group, offsets]) => {
+    const renamed = mapKnown(offsets, (rows) =>
+      rows.flatMap((row) => {
+        const topic = loaded.get(row.topic)
+        return topic === undefined ? [] : { ...row, topic }
+      }),
+    )
+    return [group, renamed] as const
+  })
+  const topics = [...selected, ...(restoresMetadata(facts) ? selectTopicsWithoutRecords(metadata, options) : [])]
+  return {
+    ...backup,
+    topics: new Map(topics.map((topic) => [topic.name, toTopic(topic)])),
+    complete: known(true, manifest.name),
+    groups: known(new Map(groups), manifest.name),
+  }
+}
+
+/** Returns what the cluster has. A log counts from the start of its load, so expired records are not missing. */
+const buildFound = ({ now }: RestoreFacts, plans: PartitionPlans): Inventory => {
+  const found = surveyToInventory(now)
+  const topics = Array.from(found.topics, ([topic, contents]) => {
+    const partitions = contents.partitions.map((log, partition) => {
+      const base = plans.get({ topic, partition })?.base ?? 0n
+      return mapKnown(log, ({ start, end }) => ({ start, end, records: Math.max(0, Number(end - base)) }))
+    })
+    return [topic, { ...contents, partitions }] as const
+  })
+  return { ...found, topics: new Map(topics) }
+}
+
+type TopicItem = Extract<MissingItem, { topic: string }>
+
+/**
+ * Whether a verification against this plan accounts for the setting. It has seen the planned value, or a retention that
+ * is suspended until the operator agrees. Or else the plan has announced that the cluster refuses the value.
+ */
+const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'topic-setting'>): boolean => {
+  const name = nameRefusedSetting(topic, key, value)
+  return indexTopicPlans(plan).get(topic)?.final[key] === value || plan.notRestored.some(({ what }) => what === name)
+}
+
+/** Returns the test for whether a difference in a topic is explained. */
+const createTopicRule = (facts: RestoreFacts, found: Inventory) => {
+  const { plan, opened, now, findOpener } = facts
+  const schemasTopic = getBackupSchemasTopic(facts.metadata)
+  return (item: TopicItem): boolean => {
+    const { topic } = item
+    const [isPlanned, live] = [indexTopicPlans(plan).has(topic), found.topics.get(topic)]
+    if (plan.earlier.otherChoice.includes(topic)) return true
+    // Its owners may have deleted or recreated an open topic.
+    const isOpen = isPlanned && opened.has(topic)
+    if (live === undefined) return isOpen
+    if (item.kind === 'topic-setting' && (facts.isVerified || isOpen) && coversSetting(plan, item)) return true
+    if (isOpen && live.id && (findOpener(topic)?.topics.get(topic)?.id ?? live.id) !== live.id) return true
+
+    // A registry's topic in use gets only the missing schemas. A restore of metadata leaves excluded topics alone.
+    if (!isPlanned && (topic === schemasTopic || !restoresData(facts))) return true
+    if (item.kind !== 'topic-setting') return !restoresData(facts)
+    if (findDeclaredTopic(now, topic) !== undefined) return true
+    if (isPlanned) return false
+
+    // kdr has left this topic to its clients, so another value is theirs.
+    const earlierPlan = item.found === null && findOpener(topic)?.plan
+    return earlierPlan ? coversSetting(earlierPlan, item) : item.found !== null
+  }
+}
+
+/** Returns the test for whether the lack of a group's offsets is explained. */
+const createGroupRule = ({ groups, opened, plan, findOpener }: RestoreFacts) => {
+  const reported = new Set([...groups.behind, ...groups.shareGroups])
+  const planned = groupBy([...groups.groups, ...groups.running], ({ group }) => group)
+  return ({ group, offsets }: MissingOfKind<'group'>): boolean => {
+    const committed = new PartitionMap(
+      planned.get(group)?.flatMap((each) => each.offsets.map((row) => [row, true] as const)),
+    )
+    const isDeletedSince = (row: TopicPartition) =>
+      indexTopicPlans(plan).has(row.topic)
+        ? opened.has(row.topic) && committed.get(row) === true
+        : findOpener(row.topic)?.opened.groups.includes(group)
+    return (
+      reported.has(group) || offsets.every((row) => isDeletedSince(row) || plan.earlier.otherChoice.includes(row.topic))
+    )
+  }
+}
+
+/** Explains why the cluster cannot have things of this kind, or returns null if it can. */
+export const explainUnsupported = (now: Survey, kind: MissingKind): string | null => {
+  if (kind === 'acl') return explainNoAcls(now)
+  if (kind === 'quota') return findLack(now, 'quotas')
+  if (kind === 'user') return findLack(now, 'scramUsers')
+  return kind === 'broker-setting' ? findLack(now, 'brokerSettings') : null
+}
+
+const isBrokerSettingExplained = (
+  { now, isRebuild }: RestoreFacts,
+  { broker, key, value, found }: MissingOfKind<'broker-setting'>,
+): boolean => {
+  if (broker !== null && now.brokers.known && !now.brokers.value.some(({ id }) => id === broker)) return true
+  if (value !== null && found === null && findBrokerDefaults(now.contents)?.get(key) === value) return true
+  // An existing cluster keeps its own values. Kafka 4 sets the minimum ISR by itself, and each topic gets its old one.
+  return !isRebuild && (found !== null || key === 'min.insync.replicas')
+}
+
+/** Classes what is missing of one kind by the operator's request alone. */
+const classifyKind = (facts: RestoreFacts, kind: MissingKind, isAclRequested: boolean): DifferenceClass => {
+  const { options, metadata, isRebuild, now } = facts
+  if (kind === 'schema') {
+    if (restoresData(facts) && restoresSchemas(facts, metadata)) return 'missing'
+    return restoresMetadata(facts) ? 'not-requested' : 'explained'
+  }
+  if (kind !== 'acl' && kind !== 'quota' && kind !== 'user' && kind !== 'broker-setting') return 'missing'
+  if (!restoresMetadata(facts)) return 'explained'
+  const isWhole = options.topics.length === 0 && options.topicPrefix === null
+  if (!(kind === 'acl' ? isAclRequested : isWhole || (isRebuild && kind !== 'quota')))
+    return kind === 'broker-setting' ? 'explained' : 'not-requested'
+  if (restoresNoTopic(options) && (kind === 'user' || kind === 'broker-setting')) return 'to-do'
+  // A rebuilt cluster is meant to be the old one, so it has no such excuse.
+  return !isRebuild && explainUnsupported(now, kind) !== null ? 'to-do' : 'missing'
+}
+
+/** Compares the cluster with the backup. `loaded` has the topics that should have got their records. */
+export const findRestoreDifferences = (facts: RestoreFacts) => {
+  const { options, metadata, undeclared } = facts
+  const selected = selectTopicsToRestore(metadata.topics, options).topics
+  const plans: PartitionPlans = new PartitionMap(facts.plan.partitions.map((plan) => [toTargetPartition(plan), plan]))
+  const expected = buildExpected(facts, selected, plans)
+  const found = { ...buildFound(facts, plans), schemas: facts.schemas ?? expected.schemas }
+  const { missing, uncompared } = compareInventories(expected, found, 'restore')
+
+  const sources = selected.map(({ source }) => source.name)
+  const requestedAcls = new Set(
+    options.isTopicRecovery ? [] : selectAclsOfTopics(options, sources, metadata.acls).map(toAclKey),
+  )
+  const undeclaredKeys = new Set(
+    undeclared.flatMap(({ acls, quotas, scramUsers }) => [
+      ...acls.map(toAclKey),
+      ...quotas.flatMap(toQuotaKeys),
+      ...scramUsers.map(({ user }) => user),
+    ]),
+  )
+  const [isTopicExplained, isGroupExplained] = [createTopicRule(facts, found), createGroupRule(facts)]
+  const isExplained = (item: MissingItem): boolean => {
+    switch (item.kind) {
+      case 'acl':
+        return undeclaredKeys.has(toAclKey(item.acl))
+      case 'quota':
+        return isQuotaAmong(item.quota, undeclaredKeys)
+      case 'user':
+        return undeclaredKeys.has(item.user)
+      case 'broker-setting':
+        return isBrokerSettingExplained(facts, item)
+      case 'group':
+        return isGroupExplained(item)
+      case 'schema':
+        return false
+      default:
+        return isTopicExplained(item)
+    }
+  }
+  const schemasClass = classifyKind(facts, 'schema', false)
+  const classify = (item: MissingItem): DifferenceClass => {
+    if (isExplained(item)) return 'explained'
+    if (item.kind === 'schema') return schemasClass
+    return classifyKind(facts, item.kind, item.kind === 'acl' && requestedAcls.has(toAclKey(item.acl)))
+  }
+
+  // The run reports an incomplete backup by itself.
+  const unread = uncompared.filter(({ side }) => side === 'later')
+  return {
+    items: groupBy(missing, classify),
+    uncompared: groupBy(unread, ({ kind }) => classifyKind(facts, kind, requestedAcls.size > 0)),
+    loaded: new Set(restoresData(facts) ? selected.map(({ name }) => name) : []),
+  }
+}
+
+export type RestoreDifferences = ReturnType<typeof findRestoreDifferences>

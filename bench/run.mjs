@@ -19,6 +19,7 @@ import { corpus } from './parts/corpus.mjs'
 import { delay } from './parts/delay.mjs'
 import { diagnose } from './parts/diagnose.mjs'
 import { diagnoseGroups } from './parts/diagnose-groups.mjs'
+import { diagnoseStore } from './parts/diagnose-store.mjs'
 import { keyCpu, keyScale } from './parts/encrypted.mjs'
 import { failover } from './parts/failover.mjs'
 import { growth } from './parts/growth.mjs'
@@ -40,6 +41,7 @@ const PARTS = {
   growth: () => growth,
   diagnose: () => diagnose,
   'diagnose-groups': diagnoseGroups,
+  'diagnose-store': diagnoseStore,
   'corpus-kraft': corpus('bitnami'),
   'corpus-zk': corpus('runbook'),
   'corpus-chart': corpus('chart'),
@@ -103,8 +105,8 @@ const read = () => {
   if (unknown !== undefined) throw new Error(`there is no ${unknown}`)
   if (!sizes.every((size) => Number.isInteger(size) && size > 0))
     throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
-  if (values.baseline === undefined && positionals.some((part) => part.startsWith('corpus-')))
-    throw new Error('the corpus parts need --baseline')
+  if (values.baseline === undefined && positionals.some((part) => /^corpus-|^diagnose-store$/.test(part)))
+    throw new Error('the corpus parts and diagnose-store need --baseline')
   const terabytes = Number(values.terabytes)
   if (!(terabytes > 0 && terabytes <= 100))
     throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)

@@ -8,6 +8,7 @@ import {
   type Loss,
   type LossFinding,
   listCurrentFindings,
+  mergeLostRecords,
 } from '../model/loss.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -57,11 +58,13 @@ export interface IncidentSources {
   readonly healthyAt: Instant | null
 }
 
+type ClusterTest = (started: Pick<TargetIdentity, 'cluster' | 'identity'>) => boolean
+
 /**
  * Reads a run if it is a recovery of this cluster, and otherwise returns an empty list. A damaged journal is read up to
  * the damage. An unreadable one is ignored, because it must not block a recovery.
  */
-const readRecovery = (store: RunStore, run: string, target: TargetIdentity): readonly IncidentRun[] => {
+const readRecovery = (store: RunStore, run: string, isOwn: ClusterTest): readonly IncidentRun[] => {
   try {
     const { lines, broken } = readJournal(store.find(run))
     const [first] = lines
@@ -69,7 +72,7 @@ const readRecovery = (store: RunStore, run: string, target: TargetIdentity): rea
       // Only the recovery of a cluster has this field.
       first.earlierRuns &&
       first.run === run &&
-      isSameCluster(target, first.identity)
+      isOwn(first)
       ? [{ run, lines, isDamaged: broken !== null }]
       : []
   } catch {
@@ -88,6 +91,14 @@ const hasEndedIncident = ({ lines }: IncidentRun): boolean =>
 
 const MAX_JOURNALS = 200
 
+/** The runs of `kdr verify` are not read, because its `--watch` leaves a journal every minute. */
+const readRecoveries = (runs: RunStore, isOwn: ClusterTest): IncidentRun[] =>
+  runs
+    .list()
+    .filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+    .slice(0, MAX_JOURNALS)
+    .flatMap((run) => readRecovery(runs, run, isOwn))
+
 /**
  * Finds the runs of the open incident, oldest first:
  *
@@ -105,13 +116,9 @@ export const findIncidentRuns = (
   resumed?: string,
   abandoned?: string,
 ): readonly IncidentRun[] => {
-  // The runs of `kdr verify` are not read, because its `--watch` leaves a journal every minute.
-  const recoveries = runs
-    .list()
-    .filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
-    .slice(0, MAX_JOURNALS)
-    .flatMap((run) => readRecovery(runs, run, target))
-    .sort((a, b) => getLastActivity(a) - getLastActivity(b) || listJoinedRuns(a).length - listJoinedRuns(b).length)
+  const recoveries = readRecoveries(runs, ({ identity }) => isSameCluster(target, identity)).sort(
+    (a, b) => getLastActivity(a) - getLastActivity(b) || listJoinedRuns(a).length - listJoinedRuns(b).length,
+  )
 
   const lastClosed = recoveries.findLastIndex((each, at) => {
     const [lastActiveAt, next] = [getLastActivity(each), recoveries[at + 1]]
@@ -178,6 +185,21 @@ export class LossLedger {
 /** Returns the loss that these runs have found so far. */
 export const readLossSoFar = (runs: readonly IncidentRun[]): Loss =>
   decideLoss({ findings: new LossLedger(runs).findings, isComplete: false })
+
+/** Sums up by topic the records that recoveries since this time have found missing from the cluster's logs. */
+export const countLostByTopic = (runs: RunStore, name: string, since: Instant): ReadonlyMap<string, number> => {
+  const later = readRecoveries(runs, ({ cluster }) => cluster === name).filter((run) => getLastActivity(run) > since)
+  const findings = later.flatMap((run) => new LossLedger([run]).findings)
+  const lost = mergeLostRecords(
+    findings.flatMap(({ witness, partitions }) => (witness === 'backup' ? [] : [partitions])),
+  )
+  const topics = new Map<string, number>()
+  for (const [partition, records] of Object.entries(lost)) {
+    const topic = partition.slice(0, partition.lastIndexOf('-'))
+    topics.set(topic, (topics.get(topic) ?? 0) + records)
+  }
+  return topics
+}
 
 /** Whether these runs have found a loss, have left something unrestored, or have set out to rebuild the cluster. */
 export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>

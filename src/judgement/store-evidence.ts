@@ -1,7 +1,7 @@
 // Judges what the backup store shows about a cluster, for the diagnosis and for `kdr verify`. A cluster that has lost
 // everything looks like a new one, so only the store can show that data is missing.
 
-import { joinTruncatedBy } from '../collections.ts'
+import { joinTruncated, joinTruncatedBy } from '../collections.ts'
 import { advise, joinAdvice, kdr, type Message } from '../model/advice.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { isKnownTrue, type Known } from '../model/known.ts'
@@ -10,7 +10,7 @@ import { type Diagnosis, isKafkaFailing, type Survey, withDiagnosisReason } from
 import { plural } from '../units.ts'
 import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
 
-/** A reset: the cluster has a new id, or none of its earlier topics has kept its id. */
+/** A reset: the cluster has a new id, none of its earlier topics has kept its id, or most of them have shrunk. */
 export interface ClusterReset {
   /** The last state before the reset: `backup NAME` or `the saved state NAME`. */
   readonly source: string
@@ -19,11 +19,23 @@ export interface ClusterReset {
   readonly backup: string | null
   /** The earlier id of the cluster, or null if the id has not changed. */
   readonly formerClusterId: string | null
-  /** The topics of its users that the cluster had. */
+  /** The topics of its users that the cluster had, or those that have shrunk. */
   readonly topics: readonly string[]
   /** Whether it has topics of its users now. */
   readonly hasTopics: boolean
   readonly isInPair: boolean
+  /** Set if the topics have kept their ids. `emptied` logs have begun again at offset 0. */
+  readonly logs?: 'emptied' | 'shortened'
+  /** Set if the records are back. It describes the metadata that is not. */
+  readonly lacks?: string
+}
+
+/** Topics that have shrunk since a backup, but too few for a reset. */
+export interface SmallLoss {
+  readonly backup: string
+  readonly topics: readonly string[]
+  /** Counted in offsets. */
+  readonly records: number
 }
 
 interface TopicComparison {
@@ -31,6 +43,7 @@ interface TopicComparison {
   readonly compared: number
   /** A reset that no restore has undone and no operator has accepted. */
   readonly reset: ClusterReset | null
+  readonly smallLoss?: SmallLoss
 }
 
 export interface LostSchemas {
@@ -49,24 +62,52 @@ export interface StoreEvidence {
 /** Compares a survey with the backup store. Returns null if no store is configured. */
 export type StoreComparer = (now: Survey) => Promise<StoreEvidence | null>
 
-export const describeReset = ({ source, formerClusterId, topics }: ClusterReset): string =>
-  `the cluster may have lost its data: ${source} has ${plural(topics.length, 'topic')}, such as ${topics[0]}, ` +
-  (formerClusterId === null
-    ? 'and no topic has kept its old id'
-    : `and the cluster had another id then (${formerClusterId})`)
+export const describeReset = ({ source, formerClusterId, topics, logs, lacks }: ClusterReset): string => {
+  if (lacks !== undefined) return `the records of ${source} are back after a reset, but ${lacks}`
+  const some = `${plural(topics.length, 'topic')}, such as ${topics[0]}`
+  if (logs !== undefined) return `the cluster may have lost its data: records of ${source} are gone from ${some}`
+  const ids =
+    formerClusterId === null ? 'no topic has kept its old id' : `the cluster had another id then (${formerClusterId})`
+  return `the cluster may have lost its data: ${source} has ${some}, and ${ids}`
+}
 
-const adviseRestore = ({ name, backup, hasTopics }: ClusterReset): Message => {
+export const describeSmallLoss = ({ backup, topics, records }: SmallLoss): Message =>
+  advise`up to ${plural(records, 'backed-up record')} of ${joinTruncated(topics, 3)}; for details:
+    ${kdr('assess', '--against', backup)}`
+
+const formatAccessRestore = (backup: string): Message =>
+  kdr('backup', 'restore', backup, 'metadata', '--exclude-topic', '*')
+
+/** The ACLs come first, because without them any client may be allowed to read the restored records. */
+const adviseKeepingNewRecords = ({ logs }: ClusterReset, backup: string): Message => {
+  // Old and new records share the offsets of a shortened log, so kdr cannot join them.
+  if (logs === 'shortened')
+    return advise`To keep those, restore into new topics, and then accept the reset:
+      ${kdr('backup', 'restore', backup, 'all', '--no-groups', '--topic-prefix', 'restored.')}`
+  const eachTopic = advise`for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
+  return logs === 'emptied'
+    ? advise`To keep those, ${eachTopic}`
+    : advise`To keep those, first restore the ACLs and quotas: ${formatAccessRestore(backup)}. Then, ${eachTopic}`
+}
+
+const adviseRestore = (reset: ClusterReset): Message => {
+  const { name, backup, hasTopics } = reset
   if (backup === null) return advise`kdr found no backup, so count the loss: ${kdr('assess', '--against', name)}`
   return hasTopics
     ? advise`stop the clients and restore, which deletes their new records:
         ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}.
-        To keep those, for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
+        ${adviseKeepingNewRecords(reset, backup)}`
     : advise`restore the backup: ${kdr('recover', 'complete-loss', '--backup', backup)}`
 }
 
-const adviseOnReset = (reset: ClusterReset): Message =>
-  advise`if the old disks exist, attach them again. Otherwise ${adviseRestore(reset)}.
-    If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${kdr('assess', '--accept-reset')}`
+export const adviseOnReset = (reset: ClusterReset): Message => {
+  const accept = kdr('assess', '--accept-reset')
+  if (reset.lacks !== undefined)
+    return advise`set missing users and broker settings with kafka-configs. To restore ACLs and quotas:
+      ${formatAccessRestore(reset.name)}. To do without the rest: ${accept}`
+  return advise`if the old disks exist, attach them again and make a full backup. Otherwise ${adviseRestore(reset)}.
+    If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${accept}`
+}
 
 export const describeLostSchemas = ({ backup, versions }: LostSchemas): string =>
   `the registry lacks ${plural(versions.length, 'schema')} that ${backup} has: ${joinTruncatedBy(versions, describeSchemaVersion, 3)}`
@@ -80,6 +121,7 @@ type StoreFinding =
   | { readonly kind: 'lost-schemas'; readonly lost: LostSchemas }
   /** With `unread-and-empty`, nothing speaks against a complete loss. */
   | { readonly kind: 'unread' | 'unread-and-empty'; readonly what: string }
+  | { readonly kind: 'small-loss'; readonly loss: SmallLoss }
   | { readonly kind: 'nothing-missing'; readonly compared: number }
 
 /** Returns the most serious thing that the evidence shows. */
@@ -91,6 +133,7 @@ export const judgeStoreEvidence = ({ topics, lostSchemas, hasUserRecords }: Stor
     const what = `whether the backup store has topics that the cluster lacks: ${topics.why}`
     return { kind: isKnownTrue(hasUserRecords) ? 'unread' : 'unread-and-empty', what }
   }
+  if (topics.value.smallLoss !== undefined) return { kind: 'small-loss', loss: topics.value.smallLoss }
   return lostSchemas.known
     ? { kind: 'nothing-missing', compared: topics.value.compared }
     : { kind: 'unread', what: `whether the registry has the schemas of the backups: ${lostSchemas.why}` }
@@ -113,6 +156,7 @@ const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diag
 /** Adds the finding to a diagnosis of the servers. The registry's own rule has already reported lost schemas. */
 export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Diagnosis => {
   if (finding.kind === 'nothing-missing') return diagnosis
+  if (finding.kind === 'small-loss') return { ...diagnosis, lostRecords: describeSmallLoss(finding.loss) }
   if (finding.kind === 'lost-schemas') return { ...diagnosis, storedData: 'missing' }
   if (finding.kind === 'reset') {
     // A restore that has begun already explains the missing data, and its advice is to finish it.
@@ -135,12 +179,14 @@ export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
       return failCheck(describeLostSchemas(finding.lost))
     case 'unread-and-empty':
       return { result: 'UNKNOWN', detail: `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}` }
+    case 'small-loss':
+      return inconclusiveCheck(advise`the cluster has lost ${describeSmallLoss(finding.loss)}`)
     case 'unread':
       return inconclusiveCheck(`not known: ${finding.what}`)
     case 'nothing-missing':
       return passCheck(
         toEvidence(finding.compared, 'check'),
-        advise`kdr has compared ids; ${kdr('assess')} counts records`,
+        advise`kdr has compared ids and log end offsets; ${kdr('assess')} counts records`,
         skipCheck('the store has no backup and no saved state of this cluster'),
       )
   }

@@ -57,7 +57,7 @@ export const sumLostRecords = (partitions: LostRecords): number =>
  * Merges counts by taking the largest for each partition. They are not added, because two witnesses may have seen the
  * same records.
  */
-const mergeLostRecords = (all: readonly LostRecords[]): LostRecords => {
+export const mergeLostRecords = (all: readonly LostRecords[]): LostRecords => {
   const merged = new Map<string, number>()
   for (const [name, records] of all.flatMap((each) => Object.entries(each)))
     if (records > (merged.get(name) ?? 0)) merged.set(name, records)

@@ -508,6 +508,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly unfinishedRestore?: UnfinishedRestore
   /** Set if the backup store has data that the cluster lacks, or if kdr could not compare the two. */
   readonly storedData?: 'missing' | 'unread'
+  /** Set if a few topics lack records of a backup. That changes no verdict. */
+  readonly lostRecords?: Message
   /** Set if the verdict is `unknown` only because of `storedData`. */
   readonly isStoreVerdict?: true
   /** Set if the disk of a broker is full. */

@@ -101,6 +101,12 @@ const CASES: readonly Case[] = [
     ...{ fires: 75, quiet: 95, summary: 'The last complete backup of Kafka is 1h 15m 0s old' },
   },
   {
+    alert: 'KafkaReset',
+    source: 'kdr',
+    series: { [`kdr_protect_reset_open{${OWN}}`]: '0x4 1x9 0x20' },
+    ...{ fires: 8, quiet: 18, summary: 'Kafka has lost data that only a backup still has' },
+  },
+  {
     alert: 'KafkaUnprotected',
     source: 'kdr',
     series: {

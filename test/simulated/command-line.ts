@@ -66,7 +66,7 @@ export const useCommandLine = () => {
         Object.assign(node, { address: node.address.replace('127.0.0.1', host) })
       const life = modules.startProcessLife(world)
       clusters.set(options?.cluster ?? 'prod', life)
-      return life
+      return { ...life, state: world.cluster }
     }
 
     /** `text` has both output streams, on one line. Each `machine` has journals of its own. */
@@ -101,6 +101,8 @@ export const useCommandLine = () => {
         }),
       )
     configure()
-    return { store, deploy, kdr, configure }
+    /** Puts an earlier deployment back in its place. */
+    const select = (life: ReturnType<typeof deploy>) => void clusters.set('prod', life)
+    return { store, deploy, select, kdr, configure }
   }
 }

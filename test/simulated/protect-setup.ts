@@ -8,12 +8,16 @@ import {
   ProtectStatus,
 } from '../../src/backup/protect/status.ts'
 import { errorMessage } from '../../src/errors.ts'
+import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { seconds } from '../../src/units.ts'
-import type { MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import type { Simulation } from './simulation.ts'
 
-export const startProtect = (simulation: Simulation, store: MemoryStore, more: Partial<ProtectSetup> = {}) => {
+export const startProtect = (
+  simulation: Pick<Simulation, 'clock' | 'ports'>,
+  store: BackupStore,
+  more: Partial<ProtectSetup> = {},
+) => {
   const { clock, ports } = simulation
   const setup: ProtectSetup = {
     cluster: 'prod',

@@ -1,10 +1,12 @@
 // Keeps a scheduled backup of a cluster that has lost its data from silently becoming `latest`.
+
 import { onCode } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
 import { listBackupsAcrossResets } from '../resets/find-reset.ts'
-import { listSettlingNotes, readResetNotes } from '../resets/notes.ts'
+import { findBackupBeforeTruncation } from '../resets/noted-losses.ts'
+import { listSettlingNotes, readAllNotes, selectClusterNotes } from '../resets/notes.ts'
 import {
   type EarlierState,
   findStateBeforeReset,
@@ -34,9 +36,13 @@ export const findBackupAfterReset = async (
     isFileError(error) ? null : Promise.reject(error),
   )
   if (state === null) return null
-  const notes = await readResetNotes(store, state, signal).catch(onCode([], 'store-denied'))
+  const allNotes = await readAllNotes(store, signal).catch(onCode([], 'store-denied'))
+  const notes = selectClusterNotes(allNotes, state)
   // Without a note, records may well be restored ones. An incomplete backup may have missed them.
   const hasRecords = state.hasRecords || newest.status !== 'complete'
+  const longer = findBackupBeforeTruncation(allNotes, listing.backups, state)
+  if (longer !== undefined) return { name: newest.name, hasRecords, before: longer }
+
   const noticed = notes.filter(({ kind }) => kind === 'noticed')
   if (hasRecords && noticed.length === 0) return null
 

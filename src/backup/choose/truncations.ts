@@ -19,6 +19,8 @@ interface TruncatedTopic {
   readonly topicId: string | null
   /** The last backup with the longer log. */
   readonly last: BackupManifest
+  /** The first backup with the shorter log. */
+  readonly next: BackupManifest
 }
 
 /** Returns the manifest of a backup, or null if it cannot be read. */
@@ -108,7 +110,8 @@ export const findTruncatedTopics = async (
     if (after === null) continue
     const before = isFull ? await tryReadManifest(store, last, signal) : null
     const rows = before === null ? listRestartedPartitions(after) : listShorterPartitions(before, after)
-    for (const { topic, topicId } of rows) found.set(`${topic} ${last.name}`, { topic, topicId, last })
+    for (const { topic, topicId } of rows)
+      found.set(`${topic} ${last.name}`, { topic, topicId, last, next: suspect.backup })
   }
   return [...found.values()]
 }

@@ -8,25 +8,26 @@
 
 import { joinTruncated } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
-import { advise, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatDuration, type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
 import type { BackupContext, BackupEvent, CreateBackupPorts } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
-import { decodeIncomplete } from '../format/stored-reasons.ts'
+import { decodeIncomplete, isTruncationRestart } from '../format/stored-reasons.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
-import { type RestoreNote, readRestoreNotes } from '../resets/notes.ts'
+import { type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
 import { type ClusterExtent, describeClusterLoss, measureCluster } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 import { LossPause } from './pause.ts'
+import { ResetWatch } from './reset-watch.ts'
 import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
@@ -76,6 +77,8 @@ export class BackupRounds {
   /** The topics and end offsets of the last backup, against which a loss is detected. */
   #reference: { readonly date: string; readonly extent: ClusterExtent } | null = null
   #pause: LossPause | null = null
+  #resetPause: LossPause | null = null
+  readonly #resets: ResetWatch
   #opened: OpenedTopics | null = null
   /** Whether the last round has seen the cluster with its data. */
   #watched = false
@@ -101,6 +104,7 @@ export class BackupRounds {
     this.#setup = setup
     this.#status = status
     this.#view = view
+    this.#resets = new ResetWatch(setup, status)
   }
 
   get clusterId(): string | null {
@@ -188,6 +192,7 @@ export class BackupRounds {
     const last =
       (await this.#findCurrentBackup(source, signal)) ?? (await this.#writeBackup(source, wasWatched, signal))
     this.#watched = true
+    await this.#resets.recheck(signal)
 
     const flaw = last.flaw ?? (await this.#findRestoreObstacle())
     if (flaw !== null) throw backupPostponedError(flaw)
@@ -334,12 +339,12 @@ export class BackupRounds {
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
     if (last !== null) this.#pause ??= await this.#findLoss(last, extent, wasWatched, signal)
 
-    const pause = this.#pause
-    const reason = pause?.judge(plan, extent, await this.#readRestoreNotes(extent, signal), ports.clock.now()) ?? null
+    const resetPause = last && (await this.#checkForReset(last, plan, signal))
+    const pause = this.#pause ?? resetPause
+    const reason = pause?.judge(plan, extent, await this.#readNotes(signal), ports.clock.now()) ?? null
     this.#opened = reason?.opened ?? null
     if (pause === null || reason === null) {
-      if (status.state === 'paused')
-        status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
+      if (status.state === 'paused') await this.#reportResumption(signal)
       status.state = 'active'
       return
     }
@@ -351,9 +356,37 @@ export class BackupRounds {
     throw backupPostponedError(pause.describe(reason, resumeCommand))
   }
 
-  #readRestoreNotes({ clusterId, topics }: ClusterExtent, signal: AbortSignal): Promise<readonly RestoreNote[]> {
-    const ids = { clusterId, topics: Array.from(topics, ([name, { id }]) => ({ name, id })) }
-    return readRestoreNotes(this.#setup.ports.store, ids, signal).catch(onCode([], 'store-denied', 'object-archived'))
+  async #reportResumption(signal: AbortSignal): Promise<void> {
+    await this.#resets.check('resumption', signal)
+    if (this.#status.reset === null)
+      this.#status.log('info', 'the cluster has its data again, or a new backup: kdr continues')
+    else this.#status.log('warning', advise`kdr continues, but the reset is still open; see ${kdr('diagnose')}`)
+  }
+
+  #readNotes(signal: AbortSignal): Promise<readonly ResetNote[]> {
+    return readAllNotes(this.#setup.ports.store, signal).catch(onCode([], 'store-denied', 'object-archived'))
+  }
+
+  /**
+   * Notes a loss before the next backup hides it. Returns a pause if most topics have shrunk since `last`, even if only
+   * a little. That pause lasts at most as long as the reset is open.
+   */
+  async #checkForReset(last: BackupManifest, { chosen }: BackupPlan, signal: AbortSignal): Promise<LossPause | null> {
+    const truncated = chosen.link.restarts?.filter(isTruncationRestart).length ?? 0
+    const isSuspect = this.#pause !== null || truncated > 0 || chosen.type === 'full'
+    if (isSuspect || getOriginal(last).name !== this.#last?.name)
+      await this.#resets.check(`${last.date} ${isSuspect} ${truncated}`, signal)
+
+    const { reset } = this.#status
+    if (this.#pause !== null || truncated === 0 || reset?.backup !== last.name) this.#resetPause = null
+    else this.#resetPause ??= await this.#beginPause(last, reset.text, signal)
+    return this.#resetPause
+  }
+
+  async #beginPause(backup: BackupManifest, loss: string, signal: AbortSignal): Promise<LossPause> {
+    const archives = await openBackupChain(this.#setup.ports.store, backup.name, null, signal)
+    const chain = archives.map(({ manifest }) => manifest)
+    return new LossPause(backup, chain, measureCluster(backup.cluster_id, chain.at(-1)?.partitions ?? []), loss)
   }
 
   /**
@@ -372,9 +405,6 @@ export class BackupRounds {
       this.#reference = { date: backup.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
     }
     const loss = describeClusterLoss(this.#reference.extent, extent, wasWatched)
-    if (loss === null) return null
-
-    const chain = (await openBackupChain(store, backup.name, null, signal)).map(({ manifest }) => manifest)
-    return new LossPause(backup, chain, this.#reference.extent, loss)
+    return loss === null ? null : this.#beginPause(backup, loss, signal)
   }
 }

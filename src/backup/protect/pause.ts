@@ -1,4 +1,6 @@
-// Decides when the pause of kdr protect after the loss of a cluster is over. The note of a finished restore ends it.
+// Decides when the pause of kdr protect after the loss of a cluster is over. The note of a finished restore ends it,
+// and so does an accepted reset.
+//
 // Without such a note, the cluster must have the records and groups of its last backup again. That covers restores by
 // an older kdr, from a copy of the store, or of one topic after another.
 import { advise, type Message } from '../../model/advice.ts'
@@ -7,7 +9,7 @@ import type { BackupPlan } from '../create/backup-plan.ts'
 import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
-import type { RestoreNote } from '../resets/notes.ts'
+import { type ResetNote, type RestoreNote, selectRestoreNotes } from '../resets/notes.ts'
 import { type ClusterExtent, computeRestoredEnds, listUnrestoredTopics } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 
@@ -60,13 +62,23 @@ export class LossPause {
     return isOwnData && isIntact && (hasNewIds || at > parseInstant(this.backup.date))
   }
 
-  /** Returns why the pause goes on, or null if it is over. `notes` are those with the cluster's present id. */
-  judge(plan: BackupPlan, cluster: ClusterExtent, notes: readonly RestoreNote[], now: Instant): PauseReason | null {
+  #isAccepted({ kind, closes, clusterId, lastSeenAt }: ResetNote, cluster: ClusterExtent): boolean {
+    return (
+      (closes?.why ?? kind) === 'accepted' &&
+      clusterId === cluster.clusterId &&
+      lastSeenAt >= parseInstant(this.backup.date)
+    )
+  }
+
+  /** Returns why the pause goes on, or null if it is over. `notes` are those of the whole store. */
+  judge(plan: BackupPlan, cluster: ClusterExtent, notes: readonly ResetNote[], now: Instant): PauseReason | null {
+    if (notes.some((each) => this.#isAccepted(each, cluster))) return null
     const getId = (topic: string) => cluster.topics.get(topic)?.id
     const loading = findLoadingTopics(plan.metadata.topics)
     for (const topic of loading) if (getId(topic)) this.#seenLoading.add(getId(topic))
 
-    const note = notes.find((each) => this.#matches(each, cluster))
+    const ids = { ...cluster, topics: Array.from(cluster.topics, ([name, { id }]) => ({ name, id })) }
+    const note = selectRestoreNotes(notes, ids).find((each) => this.#matches(each, cluster))
     const pending = note && new Set(note.restore.pending)
     const short = listUnrestoredTopics(this.#restoredEnds, cluster).filter((topic) => pending?.has(topic) ?? true)
     const unfinished = [...loading].find((topic) => this.#restoredEnds.has(topic) && (pending?.has(topic) ?? true))

@@ -58,6 +58,12 @@ export type ProtectEvent =
   | { readonly type: 'protect.backup'; readonly backup: CreateBackupResult; readonly took: Millis }
   | { readonly type: 'protect.note'; readonly level: 'warning' | 'info' | 'detail'; readonly text: Message }
 
+export interface OpenReset {
+  /** The last backup before the reset, or null if only saved states show it. */
+  readonly backup: string | null
+  readonly text: string
+}
+
 export interface ProtectSetup {
   /** The cluster's name in kdr. */
   readonly cluster: string
@@ -74,6 +80,11 @@ export interface ProtectSetup {
    * drill, it makes no backups during the pause.
    */
   readonly withFolder?: <T>(name: string, use: (store: BackupStore) => Promise<T>) => Promise<T>
+  /**
+   * Notes lost data in the store, as `kdr backup create` does, and returns the open reset. The result is undefined if
+   * kdr could not find out. A drill has no such function.
+   */
+  readonly noteLosses?: (signal: AbortSignal) => Promise<OpenReset | null | undefined>
   /** The command with which the operator ends a pause of kdr protect. */
   readonly resumeCommand: Message
 }
@@ -125,6 +136,7 @@ export class ProtectStatus {
   inconsistent: readonly InconsistentApplication[] = []
   /** Every archive that a restore of the latest backup needs has been verified as intact since this time. */
   verifiedAt: Instant | null = null
+  reset: OpenReset | null = null
   /** The full backup that kdr is writing. */
   runningFull: string | null = null
   readonly pairs: PairProtection[] = []

@@ -19,6 +19,8 @@ export interface OverdueChain {
   readonly why: Message
   /** The names of all its backups. */
   readonly backups: readonly string[]
+  /** Set if it has the data from before an open reset. */
+  readonly isOpenReset?: true
 }
 
 /** The contents of a store, and the chains that a prune keeps in it. */
@@ -110,16 +112,17 @@ export const selectForgottenChains = (overdue: readonly OverdueChain[], names: r
     )
   })
 
-/** Describes an overdue chain, with the command that deletes it. */
+/** Describes an overdue chain, with the command that deletes it unless an open reset needs it. */
 export const describeOverdueChain = (
-  { name, bytes, why }: OverdueChain,
+  { name, bytes, why, isOpenReset }: OverdueChain,
   store: string,
   { keepDays, keepFull }: PrunePolicy,
 ): Message => {
+  const stays = advise`the chain of ${name}, ${formatBytes(bytes)}, stays beyond the retention rule (${why})`
+  if (isOpenReset) return stays
   const rule = [
     ...(keepDays === undefined ? [] : ['--keep-days', keepDays]),
     ...(keepFull === undefined ? [] : ['--keep-full', keepFull]),
   ]
-  return advise`the chain of ${name}, ${formatBytes(bytes)}, stays beyond the retention rule (${why});
-      to delete it: ${kdr('backup', 'prune', '--store', store, ...rule, '--forget-chain', name)}`
+  return advise`${stays}; to delete it: ${kdr('backup', 'prune', '--store', store, ...rule, '--forget-chain', name)}`
 }

@@ -1,9 +1,11 @@
 // Reads a backup store, and plans which old backups to delete (a prune). `kdr backup prune` and `kdr protect` both use
 // this, so they delete the same backups.
+
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { listReplacedArchives, type ReplacedQuery } from '../merge/replaced-archives.ts'
 import { listLeasedArchives } from '../read/read-leases.ts'
 import { readStoreInventory } from './inventory.ts'
+import { findLossHolds } from './lost-records.ts'
 import { type PrunePlan, planPrune } from './plan.ts'
 import type { PrunePolicy } from './retention-rules.ts'
 
@@ -19,5 +21,7 @@ export const planStorePrune = async (
 ): Promise<PrunePlan> => {
   const replaced = await listReplacedArchives(store, { now, inUse: policy.inUse ?? [], cache }, signal)
   const inventory = await readStoreInventory(store, signal, replaced, cache)
-  return planPrune(inventory, { ...policy, leased: await listLeasedArchives(store, now, signal) }, now)
+  const backups = inventory.backups.map(({ backupManifest }) => backupManifest)
+  const holds = await findLossHolds(store, backups, signal)
+  return planPrune(inventory, { ...policy, holds, leased: await listLeasedArchives(store, now, signal) }, now)
 }

@@ -2,9 +2,11 @@
 //
 // 1. Group the backups into chains, and the chains by cluster.
 // 2. Apply the retention rules to each cluster (retention-rules.ts). They count copies of each topic.
-// 3. Also keep each chain that is in use, unreadable, dated in the future, or of an unknown cluster.
+// 3. Also keep each chain that is in use, unreadable, dated in the future, or of an unknown cluster, and each that has
+//    records which its cluster has lost (lost-records.ts).
 // 4. Of the archives without a manifest file, delete only unfinished ones that no other backup continues.
 // 5. Add the chains that --forget-chain names. Nothing else deletes an unreadable backup or its chain.
+
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
@@ -14,7 +16,14 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
-import { type BackupRemoval, groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
+import {
+  type BackupRemoval,
+  groupIntoChains,
+  type StoredChain,
+  type StoreInventory,
+  toCoverageKey,
+} from './inventory.ts'
+import type { LossHold } from './lost-records.ts'
 import { listOverdueChains, type OverdueChain, selectForgottenChains } from './overdue.ts'
 import {
   applyRetentionRules,
@@ -97,6 +106,8 @@ const findUnrestorableByChain = (
 interface ChainPrunePlan extends PruneDecision {
   /** The backups of the chain, with parents before children. */
   readonly backups: readonly BackupManifest[]
+  /** Set if --forget-chain deletes it although it has the data from before an open reset. */
+  readonly isOpenReset?: true
 }
 
 /** The effect of `--forget-topic` on one topic. */
@@ -170,6 +181,16 @@ const findUnreadableReason = (
   const child = unrestorable.get(full.chain.id)
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
+
+const findLossHold = (
+  { backups }: StoredChain,
+  { matches }: TopicCopies,
+  { holds = [], forget = [] }: PrunePolicy,
+): LossHold | undefined =>
+  holds.find(
+    ({ backup, topics }) =>
+      backups.some(({ name }) => name === backup) && !topics?.every((topic) => matches(toCoverageKey(topic), forget)),
+  )
 
 const listForgottenTopics = (
   cluster: string | null,
@@ -258,7 +279,11 @@ const forgetChain = (plan: PrunePlan, chain: OverdueChain, inventory: StoreInven
   return {
     ...plan,
     chains: compact([
-      backups.length > 0 && { ...toDeletion(chain.name, backups), backups },
+      backups.length > 0 && {
+        ...toDeletion(chain.name, backups),
+        backups,
+        ...(chain.isOpenReset && { isOpenReset: true as const }),
+      },
       ...plan.chains.filter((one) => !isNamed(one)),
     ]),
     loose: [
@@ -313,6 +338,14 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     )
 
   const kept = applyRules(policy)
+  const beforeReset = new Set<string>()
+  for (const { own, topics } of clusters)
+    for (const chain of own) {
+      const hold = findLossHold(chain, topics, policy)
+      if (hold !== undefined && (hold.isOpenReset || !kept.has(chain))) kept.set(chain, hold.why)
+      if (hold?.isOpenReset) beforeReset.add(chain.full.name)
+    }
+
   const unrestorable = findUnrestorableByChain(inventory, orphans)
   const leased = new Set(policy.leased)
   const beingRead = new Set<string>()
@@ -326,9 +359,9 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   // Apply the rules again as if every topic were given up, so that no chain stays as a last copy. The result shows what
   // the retention rule alone keeps.
   const byRule = applyRules({ ...policy, forget: ['*'] })
-  const overdue = listOverdueChains({ inventory, chains, orphans, kept, byRule }, policy, now).filter(
-    ({ name }) => !beingRead.has(name),
-  )
+  const overdue = listOverdueChains({ inventory, chains, orphans, kept, byRule }, policy, now)
+    .filter(({ name }) => !beingRead.has(name))
+    .map((chain): OverdueChain => (beforeReset.has(chain.name) ? { ...chain, isOpenReset: true } : chain))
   const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))
   const plan: PrunePlan = {
     overdue,
@@ -362,7 +395,7 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     ],
     forgotten: clusters.flatMap(({ id, topics }) => listForgottenTopics(id, topics, forget, kept)),
     notes: clusters.flatMap(({ own, topics }) => [
-      ...buildFormerTopicNotes(topics, forget),
+      ...(own.some(({ full }) => beforeReset.has(full.name)) ? [] : buildFormerTopicNotes(topics, forget)),
       ...buildKeyNotes(own, kept),
     ]),
   }

@@ -8,6 +8,7 @@
 // - The next backup continues it.
 //
 // The first three rules are applied to each topic, unless `forget` names it.
+
 import { compact, pushToGroup } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { days, type Instant, plural } from '../../units.ts'
@@ -21,6 +22,7 @@ import {
   subtractOffsetRanges,
   type TopicCoverage,
 } from './inventory.ts'
+import type { LossHold } from './lost-records.ts'
 
 /** The chains that have each topic. A `key` is a topic's name and id: see `toCoverageKey`. */
 export interface TopicCopies {
@@ -97,6 +99,7 @@ export interface PrunePolicy {
   readonly inUse?: readonly BackupInUse[]
   /** The archives that a restore or a verification on any machine is reading: see `listLeasedArchives`. */
   readonly leased?: readonly string[]
+  readonly holds?: readonly LossHold[]
 }
 
 /** A backup that `run` restores from, or would restore from after a resume. */

@@ -19,7 +19,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { type FirstRecord, hasAnyRecord, readFirstRecords } from './compare-records.ts'
+import { type FirstRecord, hasAnyRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
 import {
   createKeyLookup,
   listIncarnations,
@@ -74,6 +74,8 @@ interface TopicSearch {
     readonly id: string | null
     readonly interrupted: boolean
     readonly firsts: readonly FirstRecord[]
+    /** The log end offset of each partition. */
+    readonly ends?: readonly bigint[]
   } | null
   readonly now: Instant
 }
@@ -285,6 +287,20 @@ const toSources = (
   notes,
 })
 
+/**
+ * Whether the logs have begun again under the same topic id, as on emptied disks. They then begin with records that are
+ * newer than the backup, at offsets for which the backup has other records. Such a topic counts as a later incarnation.
+ */
+const hasBegunAgain = async (later: Candidate, { stored }: Candidate, { live }: TopicSearch): Promise<boolean> => {
+  const filled = new Map(stored?.partitions.flatMap((log) => (log.records > 0 ? [[log.partition, log] as const] : [])))
+  const ends = later.stored?.partitions.map(({ end }) => end) ?? live?.ends ?? []
+  const isShorter = ends.some((end, partition) => end < (filled.get(partition)?.end ?? 0n))
+  const firsts = await later.firsts()
+  const isNewer = ({ partition, record }: FirstRecord) => record.timestamp > (filled.get(partition)?.maxTimestamp ?? -1)
+  const isReused = ({ partition, record }: FirstRecord) => record.offset < (filled.get(partition)?.end ?? 0n)
+  return firsts.every(isNewer) && (isShorter || firsts.some(isReused))
+}
+
 /** Chooses the sources for --backup. It refuses if a later incarnation already has the records of that backup. */
 const chooseNamedSources = async (
   finder: IncarnationFinder,
@@ -300,12 +316,18 @@ const chooseNamedSources = async (
   // Collect the incarnations that are newer than the named backup.
   const later: Candidate[] = []
   for await (const each of finder.listCandidates()) {
+    if (each.key === key && each.at > original.at && (await hasBegunAgain(each, original, search))) {
+      // kdr has compared only some partitions. The others may still have records of the backup.
+      later.push({ ...each, interrupted: (original.stored?.partitions.length ?? 0) > MAX_COMPARED_PARTITIONS })
+      break
+    }
     if (each.key === key && each.last !== null) break
     if (each.at < original.at) break
     if (key === live?.id || (await finder.isRestoredFrom(each, original)))
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
-        hint: advise`leave out --backup; to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}`,
+        hint: advise`leave out --backup; to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')};
+            to restore truncated records into a new topic: ${formatRestoreBeside({ topic, last })}`,
       }
     later.push(each)
   }

@@ -1,5 +1,6 @@
 // Finds out from a backup store whether a cluster was reset. A store may have the backups of several clusters, and a
 // reset may change the cluster id, so this file also decides which other ids were this cluster's.
+
 import { compact, groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import type { SavedSurvey } from '../../model/saved-survey.ts'
@@ -9,12 +10,14 @@ import { listClusterHistory } from '../choose/history.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { BackupListing } from '../read/links.ts'
 import { canBelongToCluster, listSavedSurveys, type SavedSurveyFile } from '../saved-surveys.ts'
-import { hasOpenNote, listSettlingNotes, type ResetNote, readResetNotes } from './notes.ts'
+import { findBackupBeforeTruncation } from './noted-losses.ts'
+import { hasOpenNote, listSettlingNotes, type ResetNote, readAllNotes, selectClusterNotes } from './notes.ts'
 import {
   type ClusterIds,
   type EarlierState,
   findStateBeforeReset,
   isFileError,
+  readBackupState,
   type StateFile,
   sharesTopic,
   toBackupFiles,
@@ -73,6 +76,7 @@ interface ResetSearch {
   /** A reset that no note has settled. */
   readonly found: FoundReset | null
   readonly compared: number
+  /** The notes of all clusters. */
   readonly notes: readonly ResetNote[]
 }
 
@@ -97,7 +101,8 @@ export const findReset = async (
   signal: AbortSignal,
 ): Promise<ResetSearch> => {
   const { clusterId } = present
-  const [surveys, notes] = await Promise.all([listSavedSurveys(store, signal), readResetNotes(store, present, signal)])
+  const [surveys, allNotes] = await Promise.all([listSavedSurveys(store, signal), readAllNotes(store, signal)])
+  const notes = selectClusterNotes(allNotes, present)
   const confirmedAt = hasOpenNote(notes) ? 0 : now - CONFIRMED_AFTER_MS
 
   const isOwn = (survey: SavedSurvey) =>
@@ -127,15 +132,19 @@ export const findReset = async (
   // One kind of state can clear the other: a saved survey also has Kafka's own topics, which no backup has.
   const isCleared = (lost: EarlierState): boolean =>
     listSettlingNotes(notes, lost.takenAt, lastStateAt).length > 0 ||
+    notes.some((note) => note.kind === 'seen' && note.lastSeenAt <= lost.takenAt && sharesTopic(note, present)) ||
     continued.some(
       (state) =>
         state.takenAt < lost.takenAt || sharesTopic(state, lost) || (state.hasRecords && state.takenAt <= confirmedAt),
     )
   const lost = candidates.filter((state) => !isCleared(state))
-  const [before] = lost
-  const result = { compared: seen.length, notes }
-  if (before !== undefined)
+  const [last] = lost
+  const result = { compared: seen.length, notes: allNotes }
+  if (last !== undefined) {
+    const longer = findBackupBeforeTruncation(allNotes, backups, last)
+    const before = longer === undefined ? last : await readBackupState(store, longer.name, signal)
     return { ...result, found: { before, lastSeenAt: Math.max(...lost.map(({ takenAt }) => takenAt)) } }
+  }
 
   // The one file that would show a loss may be the damaged one.
   const [unlisted] = damaged.map((each) => new KdrError(`${each.name}: ${each.why}`, { code: 'archive-corrupt' }))

@@ -1,4 +1,4 @@
-// Keeps notes about the resets of clusters in the backup store, so that every machine knows which of them are settled.
+// Keeps notes about the lost data of clusters in the backup store, so that every machine knows which losses are open.
 // The note of a finished restore also ends the pause of kdr protect. A note is never changed, because a store may
 // forbid overwriting.
 import { createHash } from 'node:crypto'
@@ -15,10 +15,34 @@ const NOTES_FOLDER = 'resets/'
 const NOTE_FORMAT = 'kdr/reset-note/1'
 const PARALLEL_READS = 8
 
+const shrunkenTopicSchema = v.object({
+  name: v.string(),
+  id: v.nullable(v.string()),
+  /** The number of lost offsets. */
+  lost: v.number(),
+  /** The partitions that have lost most. The list is empty if kdr does not know them. */
+  partitions: v.array(v.number()),
+  /** Whether all its logs have begun again at offset 0. */
+  isEmptied: v.boolean(),
+})
+
+export type ShrunkenTopic = v.InferOutput<typeof shrunkenTopicSchema>
+
+/** `explained`: the operator knows of this loss, for example because a recovery has counted it. */
+const CLOSING_REASONS = ['restored', 'accepted', 'explained'] as const
+export type ClosingReason = (typeof CLOSING_REASONS)[number]
+
 const noteSchema = v.object({
   schema: v.literal(NOTE_FORMAT),
-  /** `noticed`: a backup or a saved survey was made while the data was missing. The other two settle the reset. */
-  kind: v.picklist(['noticed', 'restored', 'accepted']),
+  /**
+   * kdr 0.6.0 knows the first three kinds, and ignores the others.
+   * - `noticed`: the cluster or all its topics have new ids.
+   * - `restored`, `accepted`: every earlier loss is settled.
+   * - `truncated`: topics have kept their ids, but have shrunk.
+   * - `closed`: the loss of one note is settled.
+   * - `seen`: the cluster had these topics beside those of a backup with --topic.
+   */
+  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen']),
   at: v.number(),
   /** The user, or the run of the restore. */
   by: v.string(),
@@ -31,37 +55,47 @@ const noteSchema = v.object({
   topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()), end: v.optional(v.number()) })),
   /** Set if the restore itself wrote the note. `pending` has the topics whose records it has left for later. */
   restore: v.optional(v.object({ backedUpAt: v.number(), pending: v.array(v.string()) })),
+  /** `backup` has the lost records. It has `filled` topics with records. */
+  truncation: v.optional(v.object({ backup: v.string(), filled: v.number(), topics: v.array(shrunkenTopicSchema) })),
+  /** Names the settled note by its time. */
+  closes: v.optional(v.object({ at: v.number(), why: v.picklist(CLOSING_REASONS) })),
 })
 
 export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema'>
 
-/** Reads the notes that apply to the cluster with these ids. A damaged note settles nothing. */
-export const readResetNotes = async (
-  store: BackupStoreReader,
-  cluster: ClusterIds,
-  signal: AbortSignal,
-): Promise<readonly ResetNote[]> => {
+/** Reads the notes of all clusters. A damaged note settles nothing. */
+export const readAllNotes = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly ResetNote[]> => {
   const objects = await listStoredObjects(store, NOTES_FOLDER, signal)
   const files = await mapConcurrently(objects, PARALLEL_READS, (object) => readWholeObject(store, object, signal))
   const toError = (why: string) => new KdrError(why, { code: 'archive-corrupt' })
-  return files
-    .flatMap((file) => {
-      try {
-        return [parseChecksummedJson(noteSchema, file.toString(), toError)]
-      } catch (error) {
-        return onCode([], 'archive-corrupt')(error)
-      }
-    })
-    .filter((note) => note.clusterId === cluster.clusterId && (note.kind !== 'restored' || sharesTopic(note, cluster)))
+  return files.flatMap((file) => {
+    try {
+      return [parseChecksummedJson(noteSchema, file.toString(), toError)]
+    } catch (error) {
+      return onCode([], 'archive-corrupt')(error)
+    }
+  })
 }
+
+/** Selects the notes that apply to the cluster with these ids. */
+export const selectClusterNotes = (notes: readonly ResetNote[], cluster: ClusterIds): readonly ResetNote[] =>
+  notes.filter(
+    (note) => note.clusterId === cluster.clusterId && (note.kind !== 'restored' || sharesTopic(note, cluster)),
+  )
+
+export const readResetNotes = async (store: BackupStoreReader, cluster: ClusterIds, signal: AbortSignal) =>
+  selectClusterNotes(await readAllNotes(store, signal), cluster)
 
 export type RestoreNote = ResetNote & { readonly restore: NonNullable<ResetNote['restore']> }
 
-/** Reads the notes of the finished restores into the cluster with these ids, newest first. */
-export const readRestoreNotes = async (store: BackupStoreReader, cluster: ClusterIds, signal: AbortSignal) =>
-  (await readResetNotes(store, cluster, signal))
+/** Selects the notes of the finished restores into the cluster with these ids, newest first. */
+export const selectRestoreNotes = (notes: readonly ResetNote[], cluster: ClusterIds): readonly RestoreNote[] =>
+  selectClusterNotes(notes, cluster)
     .filter((note): note is RestoreNote => note.restore !== undefined)
     .sort((one, other) => other.at - one.at)
+
+export const readRestoreNotes = async (store: BackupStoreReader, cluster: ClusterIds, signal: AbortSignal) =>
+  selectRestoreNotes(await readAllNotes(store, signal), cluster)
 
 export const writeResetNote = (store: BackupStoreWriter, note: ResetNote, signal: AbortSignal): Promise<boolean> => {
   const text = `${JSON.stringify(withChecksum({ schema: NOTE_FORMAT, ...note }))}\n`
@@ -79,7 +113,10 @@ export const listSettlingNotes = (
   lastSeenAt = takenAt,
 ): readonly ResetNote[] =>
   notes.filter(
-    (note) => note.kind !== 'noticed' && note.lastSeenAt >= takenAt && (note.restore?.backedUpAt ?? 0) <= lastSeenAt,
+    (note) =>
+      (note.kind === 'restored' || note.kind === 'accepted') &&
+      note.lastSeenAt >= takenAt &&
+      (note.restore?.backedUpAt ?? 0) <= lastSeenAt,
   )
 
 /** Whether a backup has noticed a reset that is not settled yet. */

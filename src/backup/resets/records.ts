@@ -1,12 +1,15 @@
 // Asks a running cluster about its records: whether it has any, and whether those of a backup are back.
+
 import { groupBy, inChunks } from '../../collections.ts'
 import { type Known, known } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
 import type { ArchiveManifest, PartitionBackup } from '../format/manifest.ts'
+import type { ShrunkenTopic } from './notes.ts'
 import { type ClusterIds, isUserTopic, listUserTopics } from './states.ts'
 
 type OffsetReader = Pick<KafkaReader, 'offsets'>
+type LogReader = Pick<KafkaReader, 'offsets' | 'endOfEpoch'>
 
 const PARTITIONS_PER_REQUEST = 1000
 
@@ -28,16 +31,33 @@ export const readHasUserRecords = async (
   return answer
 }
 
-const PARTITIONS_PER_TOPIC = 3
+export const PARTITIONS_PER_TOPIC = 3
 const PARALLEL_TOPICS = 16
+
+/** Maps each topic to its partitions with records: the last row that has any, with the records of the whole chain. */
+const mapNewestRows = (chain: readonly ArchiveManifest[], topics: ReadonlySet<string>) => {
+  const newest = new Map<string, PartitionBackup>()
+  for (const { partitions, restarts = [] } of chain) {
+    const restarted = new Set(restarts.map(({ topic }) => topic))
+    for (const row of partitions.filter(({ topic }) => topics.has(topic))) {
+      const key = formatPartition(row)
+      if (restarted.has(row.topic) || newest.get(key)?.topicId !== row.topicId) newest.delete(key)
+      if (row.records > 0 && row.maxTimestamp >= 0)
+        newest.set(key, { ...row, records: row.records + (newest.get(key)?.records ?? 0) })
+    }
+  }
+  return groupBy([...newest.values()], ({ topic }) => topic)
+}
+
+const hasNewestRecord = async (kafka: OffsetReader, row: PartitionBackup, signal: AbortSignal): Promise<boolean> => {
+  const [answer] = await kafka.offsets({ kind: 'since', time: row.maxTimestamp }, [row], signal)
+  return answer?.timestamp === row.maxTimestamp
+}
 
 /** Looks for the newest record that the backup has of a partition, by its timestamp, which a restore keeps. */
 const findNewestRecord = async (kafka: OffsetReader, rows: readonly PartitionBackup[], signal: AbortSignal) => {
   const sample = rows.slice(0, PARTITIONS_PER_TOPIC)
-  for (const row of sample) {
-    const [answer] = await kafka.offsets({ kind: 'since', time: row.maxTimestamp }, [row], signal)
-    if (answer?.timestamp === row.maxTimestamp) return 'found'
-  }
+  for (const row of sample) if (await hasNewestRecord(kafka, row, signal)) return 'found'
   const starts = await kafka.offsets({ kind: 'log-start' }, sample, signal)
   return starts.every(({ offset }) => offset.known && offset.value > 0n) ? 'expired' : 'missing'
 }
@@ -55,16 +75,54 @@ export const hasBackedUpRecords = async (
   const [topics, existing] = [new Set(chain.at(-1)?.topics.filter(isUserTopic)), new Set(listUserTopics(present))]
   if ([...topics].some((topic) => !existing.has(topic))) return false
 
-  const newest = new Map<string, PartitionBackup>()
-  for (const { partitions } of chain)
-    for (const row of partitions)
-      if (row.records > 0 && row.maxTimestamp >= 0 && topics.has(row.topic)) newest.set(formatPartition(row), row)
-
   let isFound = false
-  for (const chunk of inChunks(groupBy([...newest.values()], ({ topic }) => topic).values(), PARALLEL_TOPICS)) {
+  for (const chunk of inChunks(mapNewestRows(chain, topics).values(), PARALLEL_TOPICS)) {
     const results = await Promise.all(chunk.map((rows) => findNewestRecord(kafka, rows, signal)))
     if (results.includes('missing')) return false
     isFound ||= results.includes('found')
   }
   return isFound
+}
+
+/**
+ * Whether this log has the records of the backup. Many records can have one timestamp, so the log must also be long
+ * enough: a restore gives it at least one offset for each record. A log with its old id must reach its old end, unless
+ * all its records were written again.
+ */
+const hasWholeLog = async (kafka: LogReader, row: PartitionBackup, isSameTopic: boolean, signal: AbortSignal) => {
+  if (!(await hasNewestRecord(kafka, row, signal))) return false
+  const [end] = await kafka.offsets({ kind: 'high-watermark' }, [row], signal)
+  if (!end?.offset.known || end.offset.value < Math.min(row.records, Number(row.end))) return false
+  if (!isSameTopic || row.leaderEpoch < 0) return true
+  const [epoch] = await kafka.endOfEpoch([{ ...row, epoch: row.leaderEpoch }], signal)
+  const kept = epoch?.endOffset.known ? epoch.endOffset.value : end.offset.value
+  return kept <= BigInt(row.logStart) || kept >= BigInt(row.end)
+}
+
+/**
+ * Selects the topics that still lack the records of this chain. Each check costs requests, so once a whole batch of
+ * topics lacks them, the remaining topics count as lacking too.
+ */
+export const selectLackingTopics = async (
+  kafka: LogReader,
+  table: PartitionTable,
+  chain: readonly ArchiveManifest[],
+  topics: readonly ShrunkenTopic[],
+  signal: AbortSignal,
+): Promise<readonly ShrunkenTopic[]> => {
+  const newest = mapNewestRows(chain, new Set(topics.map(({ name }) => name)))
+  const back = new Set<string>()
+  const check = async ({ name, partitions }: ShrunkenTopic): Promise<void> => {
+    const topic = table.topic(name)
+    const rows = (newest.get(name) ?? []).filter((row) => partitions.length === 0 || partitions.includes(row.partition))
+    if (topic === undefined || topic.isLoading === true || rows.length === 0) return
+    for (const row of rows.slice(0, PARTITIONS_PER_TOPIC))
+      if (!(await hasWholeLog(kafka, row, topic.id === row.topicId, signal))) return
+    back.add(name)
+  }
+  for (const chunk of inChunks(topics, PARALLEL_TOPICS)) {
+    await Promise.all(chunk.map(check))
+    if (!chunk.some(({ name }) => back.has(name))) break
+  }
+  return topics.filter(({ name }) => !back.has(name))
 }

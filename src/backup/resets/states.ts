@@ -11,7 +11,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
-import { manifestToSavedSurvey, readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
+import { readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 
 /** The ids by which kdr recognises a cluster. An id is null if Kafka does not tell it. */
@@ -42,8 +42,8 @@ export const isUserTopic = (name: string): boolean => !isInfrastructureTopic(nam
 export const listUserTopics = ({ topics }: Pick<ClusterIds, 'topics'>): readonly string[] =>
   topics.map(({ name }) => name).filter(isUserTopic)
 
-const toState = (kind: EarlierState['kind'], name: string, survey: SavedSurvey): EarlierState => ({
-  kind,
+const toSurveyState = (name: string, survey: SavedSurvey): EarlierState => ({
+  kind: 'survey',
   name,
   takenAt: survey.takenAt,
   clusterId: survey.clusterId,
@@ -61,31 +61,42 @@ export const readBackupState = async (
   signal: AbortSignal,
 ): Promise<EarlierState> => {
   const { manifest } = await loadManifestPair(store, name, signal)
-  const state = toState('backup', name, manifestToSavedSurvey(manifest, ''))
+  const ids = new Map(manifest.partitions.map(({ topic, topicId }) => [topic, topicId]))
   // Of the topics that --topic has left out, a backup has only the names. They may have had records.
   const leftOut = listTopicsLeftOutOfBackup(manifest).filter(isUserTopic)
   return {
-    ...state,
-    topics: [...state.topics, ...leftOut.map((topic) => ({ name: topic, id: null }))],
-    hasRecords: state.hasRecords || leftOut.length > 0,
+    kind: 'backup',
+    name,
+    takenAt: parseInstant(manifest.backup_date),
+    clusterId: manifest.cluster_id,
+    topics: [...ids.keys(), ...leftOut].flatMap((topic) =>
+      isProbeTopic(topic) ? [] : { name: topic, id: ids.get(topic) ?? null },
+    ),
+    hasRecords: leftOut.length > 0 || manifest.partitions.some(({ topic, end }) => end !== '0' && isUserTopic(topic)),
     endpoints: manifest.kafka_brokers.split(','),
   }
 }
 
-/** Lists the backups that show a cluster's topics. Chains of single topics count only until it has a whole chain. */
+/** Selects the backups that show a cluster's topics. Chains of single topics count only until it has a whole chain. */
+export const selectStateBackups = (backups: readonly BackupManifest[]): readonly BackupManifest[] => {
+  const withWholeChain = new Set<string | null>()
+  return backups.filter((backup) => {
+    if (backup.topics === 0 || isSavedCopy(backup)) return false
+    if (getGeneration(backup) === 0) return !withWholeChain.has(backup.cluster_id)
+    withWholeChain.add(backup.cluster_id)
+    return true
+  })
+}
+
 export const toBackupFiles = (
   store: BackupStoreReader,
   backups: readonly BackupManifest[],
   signal: AbortSignal,
-): readonly StateFile[] => {
-  const withWholeChain = new Set<string | null>()
-  return backups.flatMap((backup) => {
-    if (backup.topics === 0 || isSavedCopy(backup)) return []
-    if (getGeneration(backup) > 0) withWholeChain.add(backup.cluster_id)
-    else if (withWholeChain.has(backup.cluster_id)) return []
-    return [{ takenAt: parseInstant(backup.date), read: () => readBackupState(store, backup.name, signal) }]
-  })
-}
+): readonly StateFile[] =>
+  selectStateBackups(backups).map(({ date, name }) => ({
+    takenAt: parseInstant(date),
+    read: () => readBackupState(store, name, signal),
+  }))
 
 export const toSurveyFile = (
   store: BackupStoreReader,
@@ -96,25 +107,29 @@ export const toSurveyFile = (
   takenAt,
   read: async () => {
     const survey = await readSavedSurvey(store, name, signal)
-    return isOwn(survey) ? toState('survey', name, survey) : null
+    return isOwn(survey) ? toSurveyState(name, survey) : null
   },
 })
 
 const isSameId = (one: string | null, other: string | null): boolean => one === null || other === null || one === other
 
-/** Whether a topic has survived from one state to the other, which proves that there was no reset between them. */
+/**
+ * Whether a topic has survived from one state to the other, which proves that the cluster has kept its metadata. An id
+ * that kdr has not kept proves nothing. Names stand in only for a state without any id, as on an old Kafka.
+ */
 export const sharesTopic = (one: ClusterIds, other: ClusterIds): boolean => {
   const ids = new Map(other.topics.map(({ name, id }) => [name, id]))
+  const hasIds = [one, other].every(({ topics }) => topics.some(({ id }) => id !== null))
   return (
     isSameId(one.clusterId, other.clusterId) &&
-    one.topics.some(({ name, id }) => ids.has(name) && isSameId(id, ids.get(name) ?? null))
+    one.topics.some(({ name, id }) => (hasIds ? id !== null && ids.get(name) === id : ids.has(name)))
   )
 }
 
 /** Whether the error is about one file, so that the other files of the store may still be read. */
 export const isFileError = (error: unknown): boolean =>
   hasCode(error, 'archive-corrupt', 'bad-survey', 'format-unknown', 'object-archived') ||
-  hasCode(error, 'no-such-backup', 'no-such-survey', 'no-such-object')
+  hasCode(error, 'no-such-backup', 'no-such-survey', 'no-such-object', 'chain-broken')
 
 /** Returns the index of the last of `count` items that passes the test, or -1. The items that fail must come last. */
 const findLastIndex = async (count: number, test: (at: number) => Promise<boolean>): Promise<number> => {

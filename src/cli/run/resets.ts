@@ -1,25 +1,19 @@
-// Decides whether a cluster has a reset that is still open, and writes the notes about it. A reset is settled by a
-// note, by the journal of a whole restore or a failback, or by the records of the backup being back.
 import { areContainerAddresses } from '../../backup/choose/candidates.ts'
-import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import type { BackupListing } from '../../backup/read/links.ts'
 import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
-import { hasOpenNote, writeResetNote } from '../../backup/resets/notes.ts'
+import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
+import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
+import { isOpenReset } from '../../backup/resets/noted-losses.ts'
+import type { ClosingReason } from '../../backup/resets/notes.ts'
 import { hasBackedUpRecords } from '../../backup/resets/records.ts'
-import {
-  type ClusterIds,
-  type EarlierState,
-  isUserTopic,
-  listUserTopics,
-  sharesTopic,
-} from '../../backup/resets/states.ts'
+import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
+import { sumBy } from '../../collections.ts'
 import { resolveConfiguredStore } from '../../config/backup.ts'
-import type { RunResult } from '../../engine/interaction.ts'
+import { countLostByTopic } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
-import { EXIT_CODES, KdrError, onKdrError, unlessAborted } from '../../errors.ts'
-import { type ClusterReset, describeReset } from '../../judgement/store-evidence.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { onKdrError, unlessAborted } from '../../errors.ts'
+import type { ClusterReset, SmallLoss } from '../../judgement/store-evidence.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
@@ -29,22 +23,18 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { readRunSummary } from '../../report/history.ts'
 import { listWholeRestores } from '../../report/restore-records.ts'
-import { type Instant, parseInstant, seconds } from '../../units.ts'
+import { type Instant, parseInstant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
-import { printWrapped } from '../output/text.ts'
-import { type ChosenStore, withoutOutageWait, withStore } from '../wiring/backup-store.ts'
+import { type ChosenStore, loadDecryptionKeys } from '../wiring/backup-store.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { findPairOfCluster } from '../wiring/pair.ts'
 import { openLocalState } from '../wiring/world.ts'
 import { openRunHistory } from './team-history.ts'
 
-interface NoteTarget {
+export interface ResetContext extends Pick<TruncationSearch, 'table' | 'after'> {
   readonly invocation: Invocation
   readonly world: World
   readonly chosen: ChosenStore
-}
-
-interface ResetContext extends NoteTarget {
   readonly store: BackupStoreReader
   readonly listing: BackupListing
   readonly present: ClusterIds & { readonly endpoints: readonly string[] }
@@ -89,19 +79,23 @@ const isFormerCluster = async (context: ResetContext, last: EarlierState): Promi
   return areContainerAddresses({ store, criteria, signal }, endpoints)
 }
 
-/** Whether a finished run has filled the present topics with the data from before the reset. */
+/** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
 const hasRestoringRun = (
   runs: RunStore,
   { world, present }: ResetContext,
-  { lastSeenAt }: FoundReset,
+  { lastSeenAt }: Pick<FoundReset, 'lastSeenAt'>,
   pair: PairSettings | null,
+  since = 0,
 ): boolean => {
   const isRestored = listWholeRestores(runs).some(({ cluster, finishedAt, report }) => {
     const topics = report.partitions.map(({ topic, topicId }) => ({ name: topic, id: topicId }))
     // Without topic ids, only the name and the time tie a run to this cluster.
     const isIdentified = topics.every(({ id }) => id !== null) || (cluster === world.name && finishedAt > lastSeenAt)
     return (
-      isIdentified && parseInstant(report.backedUpAt) <= lastSeenAt && sharesTopic({ clusterId: null, topics }, present)
+      isIdentified &&
+      finishedAt > since &&
+      parseInstant(report.backedUpAt) <= lastSeenAt &&
+      sharesTopic({ clusterId: null, topics }, present)
     )
   })
   const isFailback = (run: string): boolean => {
@@ -110,7 +104,7 @@ const hasRestoringRun = (
       started?.cluster === pair?.name &&
       finished !== null &&
       isRunFinal(finished) &&
-      parseInstant(finished.at) > lastSeenAt
+      parseInstant(finished.at) > Math.max(lastSeenAt, since)
     )
   }
   return (
@@ -120,38 +114,34 @@ const hasRestoringRun = (
   )
 }
 
-const isUndone = async (context: ResetContext, found: FoundReset, pair: PairSettings | null): Promise<boolean> => {
-  const { invocation, world, store, present, signal } = context
-  if (listUserTopics(present).length === 0) return false
-  if (hasRestoringRun((await openLocalState(invocation.env)).store, context, found, pair)) return true
+/** Returns what is left of a reset with new ids: all of it (`{}`), only metadata, or nothing (null). */
+const findRemainder = async (
+  context: ResetContext,
+  found: FoundReset,
+  pair: PairSettings | null,
+): Promise<Pick<ClusterReset, 'lacks'> | null> => {
+  const { invocation, world, chosen, store, present, signal } = context
+  const { kind, name } = found.before
+  if (listUserTopics(present).length === 0) return {}
+  if (hasRestoringRun((await openLocalState(invocation.env)).store, context, found, pair)) return null
 
   const hasRecords = async () => {
-    const chain = await openBackupChain(store, found.before.name, null, signal)
-    return hasBackedUpRecords(
-      world.ports.kafka,
-      present,
-      chain.map(({ manifest }) => manifest),
-      signal,
-    )
+    const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
+    return hasBackedUpRecords(world.ports.kafka, present, chain, signal)
   }
-  if (found.before.kind === 'backup' && (await hasRecords().catch(onKdrError(signal, () => false)))) return true
-  return hasRestoringRun((await openRunHistory(invocation, { quick: true })).store, context, found, pair)
+  const isFilled = kind === 'backup' && (await hasRecords().catch(onKdrError(signal, () => false)))
+  const lacks =
+    isFilled &&
+    (await findMetadataLacks(world.ports, { store, keyring: await loadDecryptionKeys(chosen) }, name, signal))
+  if (lacks === null) return null
+  if (hasRestoringRun((await openRunHistory(invocation, { quick: true })).store, context, found, pair)) return null
+  return lacks ? { lacks } : {}
 }
 
-/** Compares the cluster with its earlier states. `found` is a reset without a note, and `reset` one that is open. */
-export const compareTopics = async (context: ResetContext) => {
-  const { invocation, world, store, listing, present, signal } = context
-  const isFormer = world.kind === 'config' ? (last: EarlierState) => isFormerCluster(context, last) : null
-  const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
-  const search = await raceAbort(findReset(store, listing, request, signal), signal)
-  if (search.found === null) return { ...search, reset: null }
-
+const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<ClusterReset | null> => {
+  const { invocation, world, present, signal } = context
   const pair = await findPairOfCluster(invocation, world.name)
-  // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
-  const undoing = raceAbort(isUndone(context, search.found, pair), signal)
-  if (await undoing.catch(unlessAborted(invocation.interruption.signal, () => false))) return { ...search, reset: null }
-
-  const { before } = search.found
+  const { before } = found
   const reset: ClusterReset = {
     source: `${before.kind === 'backup' ? 'backup' : 'the saved state'} ${before.name}`,
     name: before.name,
@@ -161,70 +151,72 @@ export const compareTopics = async (context: ResetContext) => {
     hasTopics: listUserTopics(present).length > 0,
     isInPair: pair !== null,
   }
-  return { ...search, reset }
+  // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
+  return raceAbort(findRemainder(context, found, pair), signal).then(
+    (remainder) => remainder && { ...reset, ...remainder },
+    unlessAborted(invocation.interruption.signal, () => reset),
+  )
+}
+
+/** Returns why a truncation needs no report, or null if it needs one. */
+const findClosingReason = async (
+  context: ResetContext,
+  { note, state, lacking, isDisplaced }: Truncation,
+  pair: PairSettings | null,
+): Promise<ClosingReason | null> => {
+  const { invocation, world } = context
+  if (lacking.length === 0) return 'restored'
+  if (state !== 'open') return null
+  if (isDisplaced) return 'explained'
+  const isExplained = (runs: RunStore): boolean => {
+    if (hasRestoringRun(runs, context, note, pair, note.at)) return true
+    const counted = countLostByTopic(runs, world.name, note.lastSeenAt)
+    return lacking.every(({ name, lost }) => lost <= (counted.get(name) ?? 0))
+  }
+  if (isExplained((await openLocalState(invocation.env)).store)) return 'explained'
+  return isExplained((await openRunHistory(invocation, { quick: true })).store) ? 'explained' : null
+}
+
+const toTruncationReset = ({ backup: { name }, lacking }: Truncation, isInPair: boolean): ClusterReset => ({
+  source: `backup ${name}`,
+  name,
+  backup: name,
+  formerClusterId: null,
+  topics: lacking.map((topic) => topic.name),
+  hasTopics: true,
+  isInPair,
+  logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
+})
+
+/** A topic that was deleted since is not missed. */
+const toSmallLoss = ({ table }: ResetContext, { backup, lacking }: Truncation): SmallLoss[] => {
+  const topics = lacking.filter(({ name, id }) => table.topic(name)?.id === id)
+  const records = sumBy(topics, ({ lost }) => lost)
+  return records === 0 ? [] : [{ backup: backup.name, topics: topics.map(({ name }) => name), records }]
 }
 
 /**
- * Writes the note that the cluster's reset calls for, if it has had one. `ifOpen` is the note for a reset that is not
- * undone, and the result is that reset. Throws `cluster-not-seen`, and the errors of Kafka and the store.
+ * Compares the cluster with its earlier states. `reset` and `smallLoss` are the losses to report. `found` is a reset
+ * with new ids that no note has settled, and `hasNewIds` says that it is still open.
  */
-export const noteReset = (
-  { invocation, world, chosen }: NoteTarget,
-  ifOpen: 'noticed' | 'accepted' | null,
-  signal: AbortSignal,
-): Promise<ClusterReset | null> =>
-  withStore(withoutOutageWait(chosen), async (store) => {
-    const { clusterId, partitions, brokers, complete } = await world.ports.kafka.metadata(signal)
-    if (!complete.known)
-      throw new KdrError(`kdr cannot see all topics: ${complete.why}`, {
-        code: 'cluster-not-seen',
-        exit: 'unknown',
-        hint: kdr('diagnose'),
-      })
-    const topics = partitions.topics.map(({ name, id }) => ({ name, id }))
-    const present = { clusterId, topics, endpoints: brokers.map(({ endpoint }) => endpoint) }
-    const listing = await scanBackupStore(store, signal)
-    const { found, reset, notes } = await compareTopics({ invocation, world, chosen, store, listing, present, signal })
+export const compareTopics = async (context: ResetContext) => {
+  const { world, store, listing, present, signal } = context
+  const isFormer = world.kind === 'config' ? (last: EarlierState) => isFormerCluster(context, last) : null
+  const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
+  const search = await raceAbort(findReset(store, listing, request, signal), signal)
+  const withNewIds = search.found && (await judgeNewIds(context, search.found))
+  if (withNewIds !== null)
+    return { ...search, hasNewIds: true, reset: withNewIds, smallLoss: null, truncations: [], unread: null }
 
-    const kind = reset === null ? 'restored' : ifOpen
-    if (found === null || kind === null || (kind === 'noticed' && hasOpenNote(notes))) return reset
-    if (kind === 'restored' && partitions.topics.some(({ isLoading }) => isLoading === true)) return reset
-    const { user, host } = (await openLocalState(invocation.env)).actor
-    const note = {
-      at: world.ports.clock.now(),
-      by: `${user}@${host}`,
-      lastSeenAt: found.lastSeenAt,
-      formerClusterId: found.before.clusterId,
-      clusterId,
-      topics: topics.filter(({ name }) => isUserTopic(name)),
-    }
-    await writeResetNote(store, { kind, ...note }, signal)
-    return reset
-  })
-
-const NOTE_TIMEOUT_MS = seconds(15)
-
-/**
- * Notes a reset after a backup or a restore. That work is done, so nothing here fails it: credentials may allow only
- * writing or only reading, and a diagnosis finds the reset or the restore without the note too.
- */
-const tryNoteReset = (target: NoteTarget, ifOpen: 'noticed' | null): Promise<ClusterReset | null> => {
-  const signal = target.world.ports.clock.deadline(NOTE_TIMEOUT_MS, target.invocation.interruption.signal)
-  return raceAbort(noteReset(target, ifOpen, signal), signal).catch(() => null)
-}
-
-/** Tells other machines if these were the last topics that a reset had taken. A whole restore writes its own note. */
-export const noteTopicRestore = async (target: NoteTarget, { outcome, exit }: RunResult): Promise<void> => {
-  if (target.world.write !== null && isRunFinal({ outcome, exitCode: EXIT_CODES[exit].code }))
-    await tryNoteReset(target, null)
-}
-
-/** Warns if a new backup or saved state lacks the data from before a reset. */
-export const noteBackup = async (target: NoteTarget, what: 'backup' | 'saved state' = 'backup'): Promise<void> => {
-  const reset = await tryNoteReset(target, 'noticed')
-  if (reset !== null)
-    printWrapped(
-      target.invocation.terminal,
-      advise`warning: ${describeReset(reset)}. The new ${what} lacks that data; ${kdr('diagnose')} lists your choices`,
-    )
+  const cluster = { ports: world.ports, clusterId: present.clusterId }
+  const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
+  const { truncations: all, unread } = await raceAbort(finding, signal)
+  const pair = all.length === 0 ? null : await findPairOfCluster(context.invocation, world.name)
+  const truncations = await Promise.all(
+    all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, pair) })),
+  )
+  const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
+  const [reset = null] = open.filter(isOpenReset).map((one) => toTruncationReset(one, pair !== null))
+  const smallLoss = open.flatMap((one) => toSmallLoss(context, one)).at(-1) ?? null
+  return { ...search, hasNewIds: false, reset, smallLoss, truncations, unread }
 }

@@ -6,7 +6,7 @@ import { compact } from '../../collections.ts'
 import { listLostSince } from '../../judgement/schema-registry.ts'
 import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
-import { type Known, known, unknownAfter, unknownBecause } from '../../model/known.ts'
+import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -62,14 +62,16 @@ export const readStoreEvidence = async (
     if (!complete.known) return complete
     const endpoints = compact(brokers.map(({ endpoint }) => endpoint))
     const present = { clusterId: seen.value.clusterId, topics: partitions.topics, endpoints }
-    const { compared, reset } = await compareTopics({
+    const { compared, reset, smallLoss, unread } = await compareTopics({
       invocation,
       world,
       ...scanned,
       present,
+      table: partitions,
       signal: deadline,
     })
-    return known({ compared, reset }, SOURCE)
+    if (unread !== null && reset === null && smallLoss === null) return unknown(unread, SOURCE)
+    return known({ compared, reset, ...(smallLoss && { smallLoss }) }, SOURCE)
   }
 
   const readSchemas = async (clusterId: string | null): Promise<Known<LostSchemas | null>> => {

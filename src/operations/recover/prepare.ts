@@ -123,6 +123,9 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   return {
     ...run,
     runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore }),
-    conclude: (result) => releaseLeasesOfEndedRun(ports, data.store, result),
+    conclude: async (result) => {
+      if (scenario.id === 'topic') await ports.noteTopicRestore(world, data.store, result)
+      return releaseLeasesOfEndedRun(ports, data.store, result)
+    },
   }
 }

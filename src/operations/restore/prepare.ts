@@ -47,7 +47,7 @@ export const prepareRestore = async (scope: RunScope, plan: RestoreRunPlan): Pro
     overrides: { pastRunsSeconds: [] },
     conclude: async (result) => {
       await backups.conclude(result)
-      if (options.topicPrefix === null && options.topics.length > 0)
+      if (options.topicPrefix === null && (options.topics.length > 0 || options.what === 'metadata'))
         await ports.noteTopicRestore(world, options.store, result)
       return result
     },

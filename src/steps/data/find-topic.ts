@@ -247,6 +247,7 @@ const resolveIncident = async (
     interrupted:
       isInLoadMode(live) || (owner !== undefined && owner.restore.abandoned !== null && isUnfinishedLoad(owner)),
     firsts: await readLiveFirstRecords(world, live, signal),
+    ends: live.extents.map(({ end }) => end),
   }
   const search = await chooseTopicSources(
     openedStore,

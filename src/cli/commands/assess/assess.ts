@@ -19,6 +19,7 @@ import {
   mergeAssessments,
 } from '../../../judgement/loss/assess.ts'
 import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
+import { advise, kdr } from '../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
@@ -40,7 +41,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
-import { noteBackup, noteReset } from '../../run/resets.ts'
+import { noteBackup, noteLosses } from '../../run/reset-notes.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { saveNodes } from '../../wiring/saved-nodes.ts'
@@ -308,13 +309,14 @@ const acceptReset = async (invocation: AssessInvocation): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const chosen = chooseBackupStore(invocation)
   return withWorld(invocation, 'read', async (world) => {
-    const reset = await noteReset({ invocation, world, chosen }, 'accepted', interruption.signal)
+    const { reset, smallLoss } = await noteLosses({ invocation, world, chosen }, 'acceptance', interruption.signal)
+    const before = reset?.name ?? smallLoss?.backup ?? null
     const text =
-      reset === null
+      before === null
         ? `Nothing to accept: ${chosen.where} shows no open reset of ${world.name}.`
-        : `Accepted: kdr no longer expects ${world.name} to have the data of ${reset.source}.`
-    if (terminal.format === 'json')
-      terminal.json({ schema: 'kdr/reset-accepted/1', cluster: world.name, before: reset?.name ?? null })
+        : advise`Accepted: kdr no longer expects ${world.name} to have the data of ${reset?.source ?? `backup ${before}`}.
+            To list the records, ACLs, users and settings that stay missing: ${kdr('assess', '--against', before)}`
+    if (terminal.format === 'json') terminal.json({ schema: 'kdr/reset-accepted/1', cluster: world.name, before })
     else printWrapped(terminal, text, 'out')
     return 'ok' as const
   })

@@ -61,7 +61,7 @@ export const spec = defineCommand({
 
 /** Returns a key that changes only with the verdict, the findings and the run, so that --watch prints only changes. */
 const computeDiagnosisKey = ({
-  diagnosis: { verdict, brokers, incidents, storedData },
+  diagnosis: { verdict, brokers, incidents, storedData, lostRecords },
   clients,
   openRun,
   mirror,
@@ -73,6 +73,7 @@ const computeDiagnosisKey = ({
     incidents.map((incident) => [incident.layer, incident.verdict, incident.brokers]),
     clients.findings.map(({ kind, names }) => [kind, names]),
     storedData,
+    lostRecords,
     openRun?.id,
     openRun?.state,
     mirror?.state,
@@ -84,6 +85,7 @@ const formatDiagnosisLogLine = (view: DiagnosisView): string => {
   const parts = compact([
     diagnosis.storedData === 'unread' && UNREAD_STORE_WARNING,
     diagnosis.because,
+    diagnosis.lostRecords && `lost: ${diagnosis.lostRecords}`,
     ...clients.findings.map(({ kind, text }) => kind !== verdictFinding && text),
     mirror && `mirror: ${mirror.text}`,
     run,
@@ -127,6 +129,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     left: view.left ?? [],
     unfinishedRestore: findUnfinishedRestore(survey),
     storedData: diagnosis.storedData ?? null,
+    lostRecords: diagnosis.lostRecords ?? null,
     fullDisks: diagnosis.fullDisks ?? null,
     detachedVolumes: listDetachedVolumes(survey),
     run: openRun && {

@@ -136,6 +136,7 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
     ['Verdict:', formatVerdict(diagnosis, survey)],
     ['', diagnosis.because],
     caveats ?? (hasImpact && ['Impact:', formatImpact(view)]),
+    diagnosis.lostRecords !== undefined && ['Lost:', diagnosis.lostRecords],
     ...listFullDiskEntries(diagnosis),
     ...listOtherFailures(view),
     mirror !== null && ['Mirror:', mirror.text],
@@ -313,7 +314,11 @@ export const formatDiagnosis = (
   // If the cluster is healthy and there is nothing else to tell, each entry gets only one row.
   const unseen = [...(view.unreadRuns ?? []), ...view.clients.notSeen]
   const isQuiet =
-    verdict === 'healthy' && view.run === null && unseen.length === 0 && view.diagnosis.storedData === undefined
+    verdict === 'healthy' &&
+    view.run === null &&
+    unseen.length === 0 &&
+    view.diagnosis.storedData === undefined &&
+    view.diagnosis.lostRecords === undefined
   const rows = isQuiet ? storyEntries.length : SCREEN_ROWS - countAllRows(ending)
   const texts = storyEntries.map(([, text]) => text)
   const fitted = fitTexts(texts, rows, width, style.busy)

@@ -3,6 +3,7 @@
 //
 // If the cluster is part of a pair, the process also saves bookmarks on the standby, which a failover needs. It changes
 // nothing else in a cluster. It never asks a question, and deletes nothing without `--allow delete` and `--confirm`.
+
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -22,6 +23,7 @@ import { DEFAULT_PROTECT_ADDRESS, isBucketLocation } from '../../../config/backu
 import { resolveStateDir } from '../../../config/load.ts'
 import { LISTEN_ADDRESS_HINT, parseListenAddress } from '../../../config/value-schemas.ts'
 import { type ExitName, errorMessage, onCode, usageError } from '../../../errors.ts'
+import { describeReset } from '../../../judgement/store-evidence.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
@@ -30,6 +32,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
+import { tryNoteLosses } from '../../run/reset-notes.ts'
 import type { Terminal } from '../../terminal.ts'
 import {
   type ChosenStore,
@@ -286,6 +289,10 @@ const protectWorld = async (
           const where = `${chosen.where.replace(/\/+$/, '')}/${name}`
           const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
           return use(folder).finally(() => folder.close())
+        },
+        noteLosses: async (signal) => {
+          const reset = (await tryNoteLosses({ invocation, world, chosen }, 'check', signal))?.reset
+          return reset && { backup: reset.backup, text: describeReset(reset) }
         },
         resumeCommand: kdr('backup', 'create'),
       }

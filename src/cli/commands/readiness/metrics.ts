@@ -65,7 +65,11 @@ interface MetricsInput {
   readonly facts: ReadinessFacts
   readonly judged: readonly ReadinessResult[]
   readonly groups: Known<readonly GroupProgress[]>
+  /** Omitted without a store, or if kdr could not compare the cluster with it. */
+  readonly isResetOpen?: boolean | undefined
 }
+
+export const RESET_METRIC_HELP = '1 while the cluster has a reset that is neither restored nor accepted, else 0.'
 
 const toUnixSeconds = (at: number): number => Math.floor(at / 1000)
 
@@ -92,7 +96,13 @@ const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
 }
 
 /** Turns the gathered facts and the results of the checks into metrics. */
-export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: MetricsInput): readonly GaugeMetric[] => {
+export const buildReadinessMetrics = ({
+  cluster,
+  facts,
+  judged,
+  groups,
+  isResetOpen,
+}: MetricsInput): readonly GaugeMetric[] => {
   const { survey, backups, drills, drillsUnseen } = facts
   const pair = facts.pair?.known ? facts.pair.value : null
   const pairLabels = { pair: pair?.pair.name ?? '' }
@@ -172,6 +182,11 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
       samples: backups.known
         ? toSamples(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0)
         : [],
+    },
+    {
+      name: 'kdr_reset_open',
+      help: RESET_METRIC_HELP,
+      samples: isResetOpen === undefined ? [] : toSamples(Number(isResetOpen)),
     },
     {
       name: 'kdr_drill_timestamp_seconds',

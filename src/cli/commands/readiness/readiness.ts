@@ -3,6 +3,7 @@
 //
 // This file gathers the facts: a survey, the settings of the brokers and of Kubernetes or Docker, certificates,
 // backups, and the results of drills. The checks themselves are in src/judgement/readiness.
+
 import { X509Certificate } from 'node:crypto'
 import { listRestorableBackups } from '../../../backup/choose/history.ts'
 import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
@@ -45,6 +46,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { markAbandonedMove } from '../../run/abandoned-move.ts'
+import { compareWithStore } from '../../run/evidence.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import {
   chooseBackupStore,
@@ -396,12 +398,17 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
   const { terminal, interruption, env } = invocation
   const { file, serve: port } = invocation.options
   const measure = () =>
-    withReadiness(invocation, async ({ name: cluster, ports, surveyTimeout }, facts, results) => {
+    withReadiness(invocation, async (world, facts, results) => {
+      const { name: cluster, ports, surveyTimeout } = world
       const { signal } = interruption
       const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
-      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged: results, groups }))
+      const stored = facts.backups.known ? await compareWithStore(invocation, world, facts.survey, signal) : null
+      const isResetOpen = stored?.topics.known ? stored.topics.value.reset !== null : undefined
+      const lines = formatPrometheusText(
+        buildReadinessMetrics({ cluster, facts, judged: results, groups, isResetOpen }),
+      )
       return `${lines.map((line) => terminal.redact(line)).join('\n')}\n`
     })
 

@@ -213,7 +213,10 @@ const endsWithDiagnosis = (result: RecoveryLoopResult<ViewedState>): boolean => 
   const { end, state, attempts } = result
   const lastAttempt = attempts.at(-1)
   if (lastAttempt === undefined) return true
-  if (end === 'healthy') return hasClientFindings(result) || state.diagnosis.storedData === 'unread'
+  if (end === 'healthy')
+    return (
+      hasClientFindings(result) || state.diagnosis.storedData === 'unread' || state.diagnosis.lostRecords !== undefined
+    )
   return end === 'no-progress' ? findRunEnd(lastAttempt) === undefined : end !== 'dry-run'
 }
 

@@ -23,7 +23,7 @@ import type { Invocation } from '../../../invocation.ts'
 import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { isJobWorker, openTransferLine, type TransferLine, throttleProgress } from '../../../output/progress.ts'
 import { formatLabelledValues, formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
-import { noteBackup } from '../../../run/resets.ts'
+import { noteBackup } from '../../../run/reset-notes.ts'
 import {
   type ChosenStore,
   chooseBackupStore,
@@ -322,7 +322,7 @@ export const withBackupSetup = async (
       onEvent: createBackupEventPrinter(invocation, line, () => clock.now()),
     })
     line.close()
-    if (options.topics.length === 0) await noteBackup({ invocation, world, chosen })
+    await noteBackup({ invocation, world, chosen })
     return exit
   } finally {
     line.close()

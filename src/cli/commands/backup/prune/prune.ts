@@ -125,6 +125,10 @@ const buildPruneGate = (plan: PrunePlan, storeLocation: string): AskedGate => ({
     `delete ${formatDeletions(plan)}, from ${storeLocation} (delete)`,
     listTopicsLosingLastCopy(plan).length > 0 &&
       `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
+    ...plan.chains.map(
+      ({ name, isOpenReset }) =>
+        isOpenReset && `a reset is still open: this deletes ${name}, which has the data that the cluster has lost`,
+    ),
   ]),
   ...toGateFields(requireEffect('delete', storeLocation)),
 })

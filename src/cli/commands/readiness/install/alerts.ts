@@ -137,6 +137,8 @@ const buildStorageAlerts = ({
           `${job(`${prefix}-backup`, `${prefix}-backup-full`)} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
           `${job(`${prefix}-verify`)} or kdr_protect_verified_timestamp_seconds${clusterSelector}`,
         ]
+  const ofReadiness = usesKdrMetrics && seesBackups ? `kdr_reset_open${clusterSelector} or ` : ''
+  const reset = `max(${ofReadiness}kdr_protect_reset_open${clusterSelector})`
 
   return [
     {
@@ -154,6 +156,15 @@ const buildStorageAlerts = ({
         legend: usesKdrMetrics ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}',
         unit: 'percentunit',
       },
+    },
+    {
+      name: 'KafkaReset',
+      severity: 'critical',
+      alert: `${reset} > 0`,
+      for: '1m',
+      summary: 'Kafka has lost data that only a backup still has',
+      next: kdr('diagnose'),
+      panel: { title: 'Open reset', figure: reset, legend: 'reset', unit: 'short' },
     },
     {
       name: 'KafkaBackupOld',

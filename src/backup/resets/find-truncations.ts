@@ -1,0 +1,165 @@
+// Finds the losses that keep the topic ids, as after emptied disks, an old snapshot or an unclean election. The leaders
+// show such a truncation only until the next backup, so from then on its note in the store is the evidence.
+import { compact, groupBy, unique } from '../../collections.ts'
+import { errorMessage } from '../../errors.ts'
+import type { PartitionTable } from '../../model/partitions.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { openBackupChain } from '../read/chain.ts'
+import { getGeneration } from '../read/chain-ids.ts'
+import { getOriginal } from '../read/links.ts'
+import { loadManifestPair } from '../read/read-archive.ts'
+import { findNotedBackup, isResetNote, judgeNotedLoss, listNotedLosses, type NotedLoss } from './noted-losses.ts'
+import { type ResetNote, type ShrunkenTopic, selectRestoreNotes } from './notes.ts'
+import { selectLackingTopics } from './records.ts'
+import {
+  type EarlierTopic,
+  type LeaderPorts,
+  listBackedUpTopics,
+  listLoadedTopics,
+  readShrunkenTopics,
+} from './shrunken-logs.ts'
+import { isFileError, selectStateBackups } from './states.ts'
+
+export interface TruncationSearch {
+  readonly store: BackupStoreReader
+  /** They must be listed before this search, so that the leaders' answers are newer than all of them. */
+  readonly backups: readonly BackupManifest[]
+  readonly notes: readonly ResetNote[]
+  readonly ports: LeaderPorts
+  readonly clusterId: string | null
+  readonly table: PartitionTable
+  /** A new backup already has the shorter logs. A restore may have ended a loss that kdr no longer reports. */
+  readonly after?: 'backup' | 'restore' | undefined
+  readonly signal: AbortSignal
+}
+
+/** How far the logs reached at the time `at`, and the backup that has those records. */
+interface Baseline {
+  readonly backup: BackupManifest
+  readonly at: Instant
+  readonly topics: readonly EarlierTopic[]
+}
+
+/** Each schedule with --topic has a chain of its own. kdr compares this many of them. */
+const MAX_PARTIAL_CHAINS = 8
+
+/** Selects the backups to compare, newest first. An incomplete one may lack the very logs that were lost. */
+const selectComparedBackups = ({ backups, clusterId, after }: TruncationSearch): readonly BackupManifest[] => {
+  const own = selectStateBackups(backups).filter(({ cluster_id }) => cluster_id === clusterId)
+  const select = (among: readonly BackupManifest[]) => {
+    const chains = among.some((one) => getGeneration(one) > 0)
+      ? [among]
+      : groupBy(among, (one) => one.chain.id).values()
+    return [...chains]
+      .slice(-MAX_PARTIAL_CHAINS)
+      .flatMap((chain) => compact([chain.at(-1), chain.findLast(({ status }) => status === 'complete')]))
+  }
+  const selected = unique([...select(own), ...(after === 'backup' ? select(own.slice(0, -1)) : [])])
+  return selected.sort((one, other) => own.indexOf(other) - own.indexOf(one))
+}
+
+/** A restore may give the records new offsets. For its topics, it therefore replaces the backups before it. */
+async function* listBaselines(search: TruncationSearch, unread: string[]): AsyncGenerator<Baseline> {
+  const { store, backups, notes, clusterId, table, signal } = search
+  const compared = selectComparedBackups(search)
+  const [restore] = selectRestoreNotes(notes, { clusterId, topics: table.topics })
+  const restored = new Set(restore?.topics.map(({ name }) => name))
+  for (const backup of compared) {
+    const at = parseInstant(backup.date)
+    try {
+      const topics = listBackedUpTopics((await loadManifestPair(store, backup.name, signal)).manifest)
+      yield { backup, at, topics: topics.filter(({ name }) => at > (restore?.at ?? 0) || !restored.has(name)) }
+    } catch (error) {
+      if (!isFileError(error)) throw error
+      unread.push(errorMessage(error))
+    }
+  }
+
+  if (restore === undefined) return
+  const later = compared.filter(({ date, status }) => parseInstant(date) > restore.at && status === 'complete')
+  const backup = findNotedBackup(backups, { ...restore, lastSeenAt: restore.restore.backedUpAt })
+  if (backup !== undefined && later.length <= (search.after === 'backup' ? 1 : 0))
+    yield { backup, at: restore.at, topics: listLoadedTopics(restore, table) }
+}
+
+/** Selects the topics whose records are not back. A chain that kdr cannot open shows no records to be back. */
+const selectStillLacking = async (
+  { store, ports, table, signal }: TruncationSearch,
+  { name }: BackupManifest,
+  topics: readonly ShrunkenTopic[],
+): Promise<readonly ShrunkenTopic[]> => {
+  if (topics.length === 0) return topics
+  try {
+    const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
+    return await selectLackingTopics(ports.kafka, table, chain, topics, signal)
+  } catch (error) {
+    if (isFileError(error)) return topics
+    throw error
+  }
+}
+
+export interface Truncation extends NotedLoss {
+  /** Whether the store has the note. */
+  readonly isNoted: boolean
+  /** The topics that still lack records. With none, the truncation is over. */
+  readonly lacking: readonly ShrunkenTopic[]
+  /** Set if these records were written during an earlier loss, and have gone with the return of the old disks. */
+  readonly isDisplaced?: boolean
+}
+
+/** Lists the topics that lacked records at the time `at`, and have got them back since. */
+const listReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncation[], at: Instant) => {
+  const hasReturned = (loss: ResetNote) =>
+    found.some(({ note, lacking }) => note === loss && lacking.length === 0) ||
+    notes.some((note) => note.closes?.at === loss.at && note.closes.why === 'restored' && note.at > at)
+  const returned = notes.filter((note) => note.lastSeenAt < at && hasReturned(note))
+  return new Set(returned.flatMap(({ truncation }) => truncation?.topics.map(({ name }) => name) ?? []))
+}
+
+/** Maps each topic to the most offsets that these notes say it has lost since the time `at`. */
+const mapNotedOffsets = (notes: readonly ResetNote[], at: Instant): ReadonlyMap<string, number> => {
+  const topics = notes.flatMap(({ lastSeenAt, truncation }) => (lastSeenAt >= at ? (truncation?.topics ?? []) : []))
+  return new Map(topics.sort((one, other) => one.lost - other.lost).map(({ name, lost }) => [name, lost]))
+}
+
+/** Lists the truncations that no note has ended, and why kdr may have missed one. Throws errors of Kafka and store. */
+export const findTruncations = async (search: TruncationSearch) => {
+  const { backups, notes, ports, clusterId, table, after, signal } = search
+  const own = notes.filter((note) => note.truncation !== undefined && note.clusterId === clusterId)
+  const truncations: Truncation[] = []
+  for (const loss of listNotedLosses(notes, backups))
+    if (own.includes(loss.note) && (loss.state === 'open' || after === 'restore')) {
+      const lacking = await selectStillLacking(search, loss.backup, loss.note.truncation?.topics ?? [])
+      truncations.push({ ...loss, isNoted: true, lacking })
+    }
+
+  const unread: string[] = []
+  const excused = own.filter((note) => ['accepted', 'explained'].includes(judgeNotedLoss(note, notes)))
+  for await (const { backup, at, topics } of listBaselines(search, unread)) {
+    const selectNew = (among: readonly ShrunkenTopic[], noted: readonly ResetNote[]) => {
+      const offsets = mapNotedOffsets(noted, at)
+      return among.filter(({ name, lost }) => lost > (offsets.get(name) ?? 0))
+    }
+    const readAt = ports.clock.now()
+    const read = await readShrunkenTopics(ports, table, topics, signal)
+    unread.push(...read.unread)
+    const reported = truncations.map(({ note }) => note)
+    const shrunken = selectNew(read.shrunken, excused)
+    if (selectNew(shrunken, reported).length === 0) continue
+
+    // A loss that has grown is judged as a whole, because it may have become a reset.
+    const lacking = await selectStillLacking(search, backup, shrunken)
+    if (selectNew(lacking, reported).length === 0) continue
+    const truncation = { backup: getOriginal(backup).name, filled: topics.length, topics: [...lacking] }
+    const ids = { clusterId, formerClusterId: backup.cluster_id, topics: [] }
+    const note: ResetNote = { kind: 'truncated', at: readAt, by: '', lastSeenAt: at, ...ids, truncation }
+    const returned = listReturnedTopics(notes, truncations, at)
+    const isDisplaced = lacking.every(({ name, isEmptied }) => returned.has(name) && !isEmptied)
+    // On a Kafka without ids, a few shorter topics may only have been recreated.
+    if (isResetNote(note) || lacking.some(({ id }) => id !== null))
+      truncations.push({ note, backup, state: 'open', isNoted: false, lacking, isDisplaced })
+  }
+  return { truncations, unread: unread[0] ?? null }
+}

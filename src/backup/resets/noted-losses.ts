@@ -1,0 +1,83 @@
+// Judges the notes of a store: which losses they report, which of those are resets, and which are over. It needs no
+// cluster, so the prune and the choice of `latest` reach the same result as the diagnosis. All functions are pure.
+import { parseInstant } from '../../units.ts'
+import type { BackupManifest } from '../format/manifest.ts'
+import { linkBackups } from '../read/links.ts'
+import { listSettlingNotes, type ResetNote } from './notes.ts'
+import { type EarlierState, selectStateBackups } from './states.ts'
+
+/**
+ * - `open`: kdr reports the loss.
+ * - `explained`: a run has told the operator of it, but its records are still only in the backup.
+ * - `accepted`, `restored`: the loss is over.
+ */
+type LossState = 'open' | 'explained' | 'accepted' | 'restored'
+
+export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): LossState => {
+  // A restore into another cluster counts only if kdr has seen that cluster take this one's place.
+  const successors = new Set(
+    notes.flatMap(({ restore, formerClusterId, clusterId }) =>
+      restore === undefined && formerClusterId === loss.formerClusterId ? [clusterId] : [],
+    ),
+  )
+  const related = notes.filter(({ clusterId }) => clusterId === loss.clusterId || successors.has(clusterId))
+  const reasons = related.flatMap(({ closes, lastSeenAt }) =>
+    closes?.at === loss.at && lastSeenAt === loss.lastSeenAt ? closes.why : [],
+  )
+  const settling = listSettlingNotes(related, loss.lastSeenAt).filter(({ at }) => at >= loss.at)
+  if (reasons.includes('accepted') || settling.some(({ kind }) => kind === 'accepted')) return 'accepted'
+
+  const lost = loss.truncation && new Set(loss.truncation.topics.map(({ name }) => name))
+  const isWhole = ({ restore }: ResetNote) => !restore?.pending.some((topic) => lost?.has(topic) ?? true)
+  if (reasons.includes('restored') || settling.some(isWhole)) return 'restored'
+  return reasons.length + settling.length > 0 ? 'explained' : 'open'
+}
+
+/** New ids are always a reset. A truncation is one if most topics with records have shrunk. */
+export const isResetNote = ({ truncation }: ResetNote): boolean =>
+  truncation === undefined || truncation.topics.length > truncation.filled / 2
+
+/** Finds the last backup before the loss of this note. */
+export const findNotedBackup = (
+  backups: readonly BackupManifest[],
+  { truncation, formerClusterId, lastSeenAt }: ResetNote,
+): BackupManifest | undefined =>
+  truncation === undefined
+    ? selectStateBackups(backups).findLast(
+        ({ cluster_id, date }) => cluster_id === formerClusterId && parseInstant(date) <= lastSeenAt,
+      )
+    : linkBackups({ backups, damaged: [] }).findStandIn(truncation.backup)
+
+export interface NotedLoss {
+  readonly note: ResetNote
+  /** The backup that has the lost records. */
+  readonly backup: BackupManifest
+  readonly state: Extract<LossState, 'open' | 'explained'>
+}
+
+/** Lists the losses whose records only a backup has, oldest first. Deleting that backup ends a loss too. */
+export const listNotedLosses = (
+  notes: readonly ResetNote[],
+  backups: readonly BackupManifest[],
+): readonly NotedLoss[] =>
+  notes
+    .filter(({ kind }) => kind === 'noticed' || kind === 'truncated')
+    .sort((one, other) => one.at - other.at)
+    .flatMap((note) => {
+      const state = judgeNotedLoss(note, notes)
+      if (state === 'accepted' || state === 'restored') return []
+      const backup = findNotedBackup(backups, note)
+      return backup === undefined ? [] : { note, backup, state }
+    })
+
+export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isResetNote(note)
+
+/** Finds the backup from before an open reset that had already shortened the logs of this later state. */
+export const findBackupBeforeTruncation = (
+  notes: readonly ResetNote[],
+  backups: readonly BackupManifest[],
+  { clusterId, takenAt }: EarlierState,
+): BackupManifest | undefined =>
+  listNotedLosses(notes, backups)
+    .filter(isOpenReset)
+    .find(({ note }) => note.kind === 'truncated' && note.clusterId === clusterId && note.lastSeenAt < takenAt)?.backup

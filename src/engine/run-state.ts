@@ -158,7 +158,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     findings: new Map(
       settled.map((line) => [
         line.key,
-        { ...pick(line, ['coverage', 'followUps']), shortfalls: readShortfalls(line, lines) },
+        { ...pick(line, ['coverage', 'isLossUpperBound', 'followUps']), shortfalls: readShortfalls(line, lines) },
       ]),
     ),
     ...draft,

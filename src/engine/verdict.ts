@@ -40,6 +40,7 @@ const collectFindings = ({ findings, undoneWork }: RunContext) => {
   return {
     shortfalls: all.flatMap(({ shortfalls = [] }) => shortfalls),
     coverage: [...coverage.values()],
+    ...(all.some(({ isLossUpperBound }) => isLossUpperBound) && { isLossUpperBound: true as const }),
     ...(followUps.length > 0 && { followUps }),
   }
 }

@@ -291,6 +291,7 @@ export const settleStep = async (
   const warned = listWarningFollowUps(result.warning, result.detail)
   const findings = omitUndefined({
     shortfalls: step.shortfalls?.(result.survey, target),
+    isLossUpperBound: step.isLossUpperBound?.() || undefined,
     coverage: step.coverage?.(result.survey, target),
     followUps: warned.length === 0 ? followUps : [...(followUps ?? []), ...warned],
   })

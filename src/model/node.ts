@@ -337,6 +337,8 @@ export interface ClusterNode {
   readonly uid: Known<string | null>
   readonly state: Known<NodeState>
   readonly startedAt: Known<Instant | null>
+  /** When the process of a stopped node ended, if the platform has a record of that. */
+  readonly stoppedAt?: Instant
   readonly restarts: Known<number>
   readonly lastExit: Known<NodeExitStatus | null>
   readonly waiting: Known<WaitingReason | null>

@@ -89,6 +89,7 @@ export const listUrgentNeeds = (followUps: readonly FollowUp[] = []): readonly F
 export interface StepFindings {
   readonly shortfalls?: readonly ReportedShortfall[]
   readonly coverage?: Coverage
+  readonly isLossUpperBound?: true
   readonly followUps?: readonly FollowUp[]
 }
 
@@ -106,6 +107,8 @@ export interface RunVerdict {
   readonly detail: string | null
   readonly shortfalls: readonly ReportedShortfall[]
   readonly coverage: readonly Coverage[]
+  /** Set if nothing proves when the lost period ended. */
+  readonly isLossUpperBound?: true
   /** The work that is left for people. Omitted if there is none. */
   readonly followUps?: readonly FollowUp[]
   /** The temporary changes that are left. Set if a run that has changed something ends early, or abandons another. */

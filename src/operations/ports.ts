@@ -1,5 +1,6 @@
 // Defines the ports of the operations: everything that they need from the machine, the configuration and the operator.
 // src/cli/run/ports.ts implements them for a command line. Drills and simulated tests replace some or all of them.
+
 import type { BackupCandidate, BackupCriteria } from '../backup/choose/candidates.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../backup/format/encryption.ts'
 import type { RestoreOptions } from '../backup/restore/options.ts'
@@ -9,6 +10,7 @@ import type { Approver, InterruptSource, RehearsalDeps, RunDeps, RunResult } fro
 import type { Runbook } from '../engine/step/runbook.ts'
 import type { StoreEvidence } from '../judgement/store-evidence.ts'
 import type { Message } from '../message.ts'
+import type { StopEvidence } from '../model/broker-stop.ts'
 import type { PlatformLocation } from '../model/location.ts'
 import type { TargetIdentity } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
@@ -115,6 +117,8 @@ export interface OperationPorts {
   openHistory(world: World): Promise<RunStore>
   /** Returns when a command last found this cluster healthy after a failure. */
   readHealthyAt(target: TargetIdentity): Promise<Instant | null>
+  /** Returns when the cluster of the backup was last alive, and what kdr has found of its brokers since. */
+  findStopEvidence(world: World, pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>): Promise<StopEvidence | undefined>
   /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
   findLastLocation(
     world: World,

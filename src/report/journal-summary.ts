@@ -193,7 +193,9 @@ export const listRunCaveats = (
   if (!hasRunSucceeded(end) && !isIncomplete(verdict))
     return compact([withLoss && records !== null && `${records} lost`])
 
-  const period = rpoSeconds ? `the records of ${formatSeconds(rpoSeconds)}` : null
+  const period = rpoSeconds
+    ? `the records of ${verdict.isLossUpperBound ? 'at most ' : ''}${formatSeconds(rpoSeconds)}`
+    : null
   const lost = records ?? period
   return compact([
     findDrillFailure(lines) !== null && 'the drill failed',

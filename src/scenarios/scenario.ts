@@ -9,6 +9,7 @@ import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '..
 import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
 import type { StoreComparer } from '../judgement/store-evidence.ts'
+import type { StopEvidence } from '../model/broker-stop.ts'
 import { unknown } from '../model/known.ts'
 import type { LabService } from '../model/lab.ts'
 import type { PlatformLocation } from '../model/location.ts'
@@ -49,6 +50,7 @@ export interface RebuildOptions {
   readonly backupOf?: string | null
   /** Where kdr last saw the cluster. It is set only if the rebuild deploys somewhere else. */
   readonly movedFrom?: PlatformLocation
+  readonly stopEvidence?: StopEvidence
   /**
    * Set if the cluster is built from the Kubernetes resources in the backup, and not from `deployment`. With `new` it
    * gets new disks and a restore. With `kept` it starts on its surviving volumes without a restore.

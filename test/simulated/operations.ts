@@ -113,6 +113,7 @@ const openPorts = <Options>(
     }),
     openHistory: async () => store,
     readHealthyAt: async () => null,
+    findStopEvidence: async () => rebuild?.stopEvidence,
     findLastLocation: async () => undefined,
     compareWithStore: async () => null,
     noteTopicRestore: async () => {},

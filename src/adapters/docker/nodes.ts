@@ -254,6 +254,12 @@ const buildSharedFields = ({
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
+/** After a crash of its machine, a container may still have the end of an earlier run. */
+const getStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt'> => {
+  const { startedAt, finishedAt } = container
+  return hasProcess(container) || finishedAt === null || finishedAt < (startedAt ?? 0) ? {} : { stoppedAt: finishedAt }
+}
+
 const getStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
   if (!hasProcess(container)) return known(null, INSPECT_SOURCE)
   return container.startedAt === null
@@ -294,6 +300,7 @@ const readContainerNode = async (
     uid: known(getContainerUid(container), INSPECT_SOURCE),
     state: toNodeState(container, frozen),
     startedAt: getStartTime(container),
+    ...getStopTime(container),
     restarts: known(container.inspected.RestartCount, INSPECT_SOURCE),
     lastExit,
     waiting: getWaitingReason(container, snapshot.containers),

@@ -230,7 +230,8 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
       started.rpoTargetSeconds ?? null,
       isFinal && !judged.missedTargets.includes('rpo'),
     )
-    return `${compact([records, formatLostPeriod(rpoSeconds)]).join(', ')}${acceptance}${verdict}`
+    const period = `${judged.isLossUpperBound ? 'at most ' : ''}${formatLostPeriod(rpoSeconds)}`
+    return `${compact([records, period]).join(', ')}${acceptance}${verdict}`
   }
   if (records !== null) {
     const target = started.rpoTargetRecords

@@ -1,4 +1,5 @@
 // Implements the ports of the operations for one command line.
+
 import { existsSync } from 'node:fs'
 import { omitUndefined } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
@@ -12,6 +13,7 @@ import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiri
 import { withClusterName } from '../wiring/cluster-names.ts'
 import { openPair, selectPair } from '../wiring/pair.ts'
 import { findLastLocation } from '../wiring/sightings.ts'
+import { findStopEvidence } from '../wiring/stop-evidence.ts'
 import { openLocalState, openWorld } from '../wiring/world.ts'
 import { parseForcedGuards, parseGrants } from './approval.ts'
 import { compareWithStore } from './evidence.ts'
@@ -55,6 +57,7 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
     openHistory: async (world) =>
       (await openRunHistory(invocation, { also: findTeamOfRun(invocation, world, undefined, () => {}) })).store,
     readHealthyAt: async (target) => (await readIncidentSources(env, localState.store, target)).healthyAt,
+    findStopEvidence: (...request) => findStopEvidence(invocation, ...request),
     findLastLocation: (...request) => findLastLocation(invocation, ...request),
     compareWithStore: (...request) => compareWithStore(invocation, ...request),
     noteTopicRestore: (world, where, result) =>

@@ -3,6 +3,7 @@
 //
 // The platform is what runs the servers: Kubernetes, Docker, hosts with systemd, or local processes. Its code is
 // imported only if the cluster uses it.
+
 import { createHash } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -42,6 +43,7 @@ import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { questions } from '../questions.ts'
 import { createBootstrapRoute, mayAnyBrokerServe } from './bootstrap-route.ts'
+import { withBrokerFindings } from './broker-findings.ts'
 import {
   acceptsLogin,
   createClusterIdCheck,
@@ -291,7 +293,12 @@ export const composeWorld = async (
   } = shareNodeLists(
     {
       ...reader,
-      members: withSighting(reader.members, chosen, location, invocation),
+      members: withSighting(
+        withBrokerFindings(reader.members, chosen, location, invocation),
+        chosen,
+        location,
+        invocation,
+      ),
       identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
       commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
     },

@@ -22,7 +22,7 @@ import { chooseStoreByLocation, withoutOutageWait, withStore } from './backup-st
 const openSightings = (env: Invocation['env']) => openStateFiles<unknown>(`${resolveStateDir(env)}/last-seen`)
 
 /** In a pod, the API server has the same internal address in most Kubernetes clusters. */
-const isRecognisable = (location: PlatformLocation): boolean => 'engine' in location || location.context !== null
+export const isRecognisable = (location: PlatformLocation): boolean => 'engine' in location || location.context !== null
 
 /** Wraps the list of a configured cluster's nodes, and records the location when a broker first runs in it. */
 export const withSighting = (
@@ -73,11 +73,11 @@ const listRecoveries = async (runs: RunStore, cluster: string): Promise<readonly
 }
 
 /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
-export const findLastLocation = async (
+export const findLastSighting = async (
   invocation: Invocation,
   { name, ports, surveyTimeout }: World,
   { backup, backupOf }: Pick<RebuildOptions, 'backup' | 'backupOf'>,
-): Promise<PlatformLocation | undefined> => {
+): Promise<ClusterSighting | undefined> => {
   const {
     env,
     interruption: { signal },
@@ -92,5 +92,8 @@ export const findLastLocation = async (
   const seenHere = v.is(sightingSchema, local)
     ? [local]
     : await listRecoveries(createFileRunStore(resolveStateDir(env)), name).catch(() => [])
-  return compact([saved, ...seenHere]).toSorted((a, b) => b.at - a.at)[0]?.location
+  return compact([saved, ...seenHere]).toSorted((a, b) => b.at - a.at)[0]
 }
+
+export const findLastLocation = async (...request: Parameters<typeof findLastSighting>) =>
+  (await findLastSighting(...request))?.location

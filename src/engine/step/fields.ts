@@ -113,6 +113,8 @@ export interface StepReports<T> {
    * reports one counts.
    */
   readonly lossWindow?: (now: Survey, target: T) => Known<Millis>
+  /** Whether nothing proves the end of that period, so that it may be much shorter. */
+  readonly isLossUpperBound?: () => boolean
 }
 
 /** The fields that only a verification has. */

@@ -17,7 +17,7 @@ import { openArchive } from '../../backup/read/read-archive.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { readPastRestores } from '../../backup/restore/past-restores.ts'
-import { compact } from '../../collections.ts'
+import { compact, omitUndefined } from '../../collections.ts'
 import { KdrError, onKdrError, usageError } from '../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../judgement/loss/complete-loss.ts'
 import { advise } from '../../model/advice.ts'
@@ -309,6 +309,7 @@ export const buildRebuildOptions = async (
   return {
     ...pinned,
     ...(await findMove(ports, world, pinned)),
+    ...omitUndefined({ stopEvidence: await ports.findStopEvidence(world, pinned) }),
     ...(canCompare && { compareDisks: mountsClaims ? 'all' : 'visible' }),
     // Files that the operator names take precedence over the resources in the backup.
     ...(choices.deployment === undefined && (await chooseRebuildSource(ports, world, { ...pinned, ...declared }))),

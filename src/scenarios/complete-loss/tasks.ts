@@ -173,6 +173,7 @@ const wireRestore = (
     rebuild?.backup ?? null,
     createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null),
     oldDisks,
+    rebuild?.stopEvidence,
   )
   const checkStillLost = createStillLostCheck(lossCheck, declaredLosses)
 

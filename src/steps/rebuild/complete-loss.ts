@@ -4,6 +4,7 @@
 // 2. `checkBackupCoverage` plans the restore, so that its problems show before the cluster is built.
 // 3. `acceptLossSinceBackup` asks the operator to accept that records written after the backup are lost for good.
 
+import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -21,6 +22,7 @@ import {
   toLossResolution,
 } from '../../judgement/loss/complete-loss.ts'
 import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import { findProvenStop, type StopEvidence } from '../../model/broker-stop.ts'
 import { type ClusterContents, isInfrastructureTopic } from '../../model/contents.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
@@ -57,6 +59,8 @@ interface CompleteLoss {
   readonly because: string
   /** The latest time at which the old cluster can have taken a record, in RFC 3339. */
   readonly before: string
+  /** Whether a record or a finding shows that every broker had stopped by then. */
+  readonly isProven: boolean
 }
 
 export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [
@@ -86,6 +90,14 @@ const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
   )
 }
 
+const findEndOfLoss = (now: Survey, how: CompleteLoss['how'], evidence: StopEvidence | undefined) => {
+  const latest = estimateLossTime(now, how)
+  const proven =
+    evidence && now.members.known ? findProvenStop(evidence, now.members.value, now.target.location ?? null) : null
+  const isProven = proven !== null && proven <= latest
+  return { before: formatInstant(isProven ? proven : latest), isProven }
+}
+
 const hasStartingNodes = (now: Survey): boolean =>
   hasFacts(now, 'members') &&
   listDataNodes(now).some(
@@ -108,6 +120,7 @@ const resolveCompleteLoss = async (
   declared: DeclaredLosses,
   findPriorRestore: PriorRestoreCheck,
   oldDisks: OldDiskInputs | null,
+  evidence: StopEvidence | undefined,
 ): Promise<StepResolution<CompleteLoss>> => {
   const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
   // Require the deployment files now, so that applications are not stopped for a cluster that cannot be built.
@@ -127,7 +140,7 @@ const resolveCompleteLoss = async (
   const verdict = classify(now)
 
   const toTarget = (how: CompleteLoss['how'], because: string) => ({
-    target: { how, because, before: formatInstant(estimateLossTime(now, how)) },
+    target: { how, because, ...findEndOfLoss(now, how, evidence) },
   })
 
   const requireFiles = (how: CompleteLoss['how'], because: string): StepResolution<CompleteLoss> => {
@@ -183,6 +196,7 @@ export const checkCompleteLoss = (
   backup: RebuildBackupRef | null,
   findPriorRestore: PriorRestoreCheck,
   oldDisks: OldDiskInputs | null,
+  evidence?: StopEvidence,
 ): Decision<CompleteLoss> =>
   decide<CompleteLoss>({
     id: 'check-loss',
@@ -193,7 +207,7 @@ export const checkCompleteLoss = (
       'A new cluster next to it would never get that data back.',
     budget: { expected: seconds(5), deadline: hours(12) },
     resolve: async (world) => {
-      const found = await resolveCompleteLoss(world, declared, findPriorRestore, oldDisks)
+      const found = await resolveCompleteLoss(world, declared, findPriorRestore, oldDisks, evidence)
       if (!('target' in found)) return found
       if (backup === null)
         return {
@@ -204,6 +218,7 @@ export const checkCompleteLoss = (
       const { cluster } = (await world.survey()).target
       return explainManualRebuild(found.target, formatRestoreCommand(backup, cluster))
     },
+    migrate: (journalled) => ({ isProven: false, ...journalled }),
     preview: ({ because }, commands) => ({ sentence: because, commands: [commands.list()] }),
     summary: ({ because }) => because,
   })
@@ -405,10 +420,11 @@ const describeWrongDate = ({ from, to }: AcceptedLossWindow, backup: string): st
 const formatWindowLength = (window: AcceptedLossWindow): string =>
   isDatedAhead(window) ? 'unknown' : formatDuration(computeWindowLength(window))
 
-const summarizeWindowLoss = (window: AcceptedLossWindow, emptied: readonly string[]): string => {
-  const period = isDatedAhead(window)
-    ? 'the backup'
-    : `${window.from.slice(0, 19).replace('T', ' ')} UTC (up to ${formatWindowLength(window)})`
+const summarizeWindowLoss = (window: AcceptedLossWindow, emptied: readonly string[], isProven: boolean): string => {
+  const length = isProven
+    ? `${formatWindowLength(window)}, until the brokers had stopped`
+    : `at most ${formatWindowLength(window)}`
+  const period = isDatedAhead(window) ? 'the backup' : `${window.from.slice(0, 19).replace('T', ' ')} UTC (${length})`
   const fullyLostTopics = new Set([...emptied, ...window.leftOut]).size
   const topics = fullyLostTopics === 0 ? '' : `, and so will all records of ${plural(fullyLostTopics, 'topic')}`
   return `Everything written since ${period} will be lost${topics}.`
@@ -465,12 +481,13 @@ export const acceptLossSinceBackup = ({
     guards: [],
     budget: { expected: seconds(1) },
     losses: (target) => ({
-      headline: summarizeWindowLoss(target, coverage.value().emptied),
+      headline: summarizeWindowLoss(target, coverage.value().emptied, lost.value().isProven),
       partitions: listLostPartitions(target),
       allPartitions: true,
       statement: [
         ...describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
         ...describeNewerFolders(newerFolders.value()),
+        ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),
       ],
       challenge: formatWindowLength(target),
     }),
@@ -500,6 +517,7 @@ export const acceptLossSinceBackup = ({
     act: async () => undefined,
     expect: (now) => now,
     done: (_, target) => ({ state: 'done', detail: `records written after ${target.from} are lost` }),
+    isLossUpperBound: () => !lost.value().isProven,
     lossWindow: (_, target) => {
       const { name } = chosen.value()
       const { leftOut } = target

@@ -262,10 +262,20 @@ describe('the recovery from a complete loss', () => {
       const survivor = (now: Survey) =>
         changeNode(changeVolume(now, 'kafka3', { state: asKnown('blank'), clusterId: asKnown(null) }), 'kafka3', old)
       const stated = await statement((now) => now)
-      expect(stated).toMatch(/Everything written since .* UTC \(up to \d[\d. mins]+\) will be lost/)
+      expect(stated).toMatch(/Everything written since .* UTC \(at most \d[\d. mins]+\) will be lost/)
       expect(await statement(survivor)).toBe(stated)
     },
   )
+
+  it('ends the lost period at an earlier finding that every broker had stopped', async () => {
+    const loss = await openLostCluster({ applications: [] })
+    const { clock, endpoints: addresses } = loss.simulation
+    const finding = { at: clock.now(), isStopped: true, location: null, addresses }
+    await clock.sleep(3_600_000)
+    const stopEvidence = { lastSeen: { at: 0, location: null, addresses }, findings: [finding] }
+    const { exit, verdict } = await executeRun(composeRebuild(loss, { applications: [], stopEvidence }).deps)
+    expect([exit, verdict.missedTargets, verdict.isLossUpperBound]).toEqual(['ok', [], undefined])
+  })
 
   it("goes ahead although one broker's disk cannot be read if --gone declares that broker lost", async () => {
     const loss = await openBackedUpCluster()

@@ -34,7 +34,7 @@ import {
   getEventsByUid,
   listEventObjectNames,
 } from './placement.ts'
-import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
+import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, getPodStopTime, isPodReady } from './pods.ts'
 import { findCrashLoopExit, findPodRepair } from './repairs.ts'
 import { findFinishedRollout, findPodRollout } from './rollouts.ts'
 import {
@@ -176,7 +176,7 @@ export const checkDisruptionBudgets = (
 const API_SOURCE = 'Kubernetes API'
 const CONTROLLER_STARTUP_MS = 120_000
 
-type PodLifecycle = Pick<ClusterNode, 'uid' | 'state' | 'startedAt' | 'restarts' | 'lastExit'>
+type PodLifecycle = Pick<ClusterNode, 'uid' | 'state' | 'startedAt' | 'stoppedAt' | 'restarts' | 'lastExit'>
 
 /**
  * Returns a node's state and its history of starts. If its kubelet no longer reports, they are outdated, and so
@@ -201,6 +201,7 @@ const getLifecycle = ({ pod, name }: ExpectedPod, kubeletProblem: string | null)
     uid,
     state,
     startedAt: getPodStartTime(pod),
+    ...(state.value === 'stopped' && getPodStopTime(pod)),
     restarts: known(restarts, source),
     lastExit: getPodLastExit(pod),
   }

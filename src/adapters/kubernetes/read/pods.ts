@@ -136,6 +136,13 @@ export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<No
   return unknown(`phase ${phase ?? 'unknown'}, and no state of its container`, formatStatusSource(pod))
 }
 
+/** Returns when the main container of a stopped pod ended. Kubernetes records whole seconds, so this rounds up. */
+export const getPodStopTime = (pod: V1Pod): { readonly stoppedAt?: Instant } => {
+  const status = getMainContainerStatus(pod)
+  const endedAt = status?.state?.running ? null : toInstantOrNull(getLastTermination(status)?.finishedAt)
+  return endedAt ? { stoppedAt: endedAt + 1000 } : {}
+}
+
 export const getPodStartTime = (pod: V1Pod): Known<Instant | null> => {
   const running = getMainContainerStatus(pod)?.state?.running
   const startedAt = toInstantOrNull(running?.startedAt)

@@ -149,6 +149,15 @@ export const buildFinalTopicConfigs = (
 export const BATCH_HEADROOM_BYTES = 64 * KIB
 export const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
+/**
+ * The largest request that a broker takes by default (socket.request.max.bytes). The stored size of a batch does not
+ * bound its size after kdr has encoded it again, so a load sets no lower limit.
+ */
+const MAX_REQUEST_BYTES = 100 * MIB
+export const MIN_LOAD_MESSAGE_BYTES = 2 * DEFAULT_MAX_MESSAGE_BYTES
+/** A batch of this size would have to grow 256 times to exceed `MIN_LOAD_MESSAGE_BYTES`. */
+const HARMLESS_BATCH_BYTES = 8 * KIB
+
 /** Returns the settings during the load, which override the final ones. */
 export const buildLoadModeConfigs = (
   final: TopicConfigValues,
@@ -158,7 +167,7 @@ export const buildLoadModeConfigs = (
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
-    2 * DEFAULT_MAX_MESSAGE_BYTES,
+    largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {

@@ -22,6 +22,7 @@ import {
   DEFAULT_MAX_MESSAGE_BYTES,
   findExpiringRecords,
   getRetentionMs,
+  MIN_LOAD_MESSAGE_BYTES,
 } from '../../backup/restore/topic-configs.ts'
 import { compact, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
@@ -200,11 +201,15 @@ const fitLoadSettings = async (usual: TopicSettings, final: TopicSettings, rules
   }
 
   // If the cluster refuses the usual size limit, try smaller ones that still let the largest batch through.
-  const sizes = [largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
+  const roomy = Math.max(Number(final[MAX_BYTES] ?? 0), largestBatch + BATCH_HEADROOM_BYTES, MIN_LOAD_MESSAGE_BYTES)
+  const sizes = [roomy, largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
     String(Math.max(bytes, DEFAULT_MAX_MESSAGE_BYTES)),
   )
 
-  for (const [key, value] of Object.entries(usual)) await choose(key, key === MAX_BYTES ? [value, ...sizes] : [value])
+  // The trial has tried only the lowest limit. If it could not change that, kdr could not take back a higher one.
+  const isSizeFixed = rules.verdict(MAX_BYTES, String(MIN_LOAD_MESSAGE_BYTES))?.kind === 'fixed'
+  for (const [key, value] of Object.entries(usual))
+    await choose(key, key === MAX_BYTES ? compact([!isSizeFixed && value, ...sizes]) : [value])
 
   // A setting that cannot be changed later must have its final value from the beginning.
   for (const [key, value] of Object.entries(final)) if (rules.verdict(key, value)?.kind === 'fixed') load[key] = value

@@ -240,6 +240,7 @@ export const decideMoment = (
   index: ArchiveIndex,
   { activeCount, nextCount }: { readonly activeCount: number; readonly nextCount: number },
   time: Instant,
+  only?: readonly string[],
 ): ClusterAtMoment => {
   const { archives } = index
   const dates = archives.slice(0, activeCount + nextCount).map(({ manifest }) => parseInstant(manifest.backup_date))
@@ -252,5 +253,9 @@ export const decideMoment = (
     .reduce((latest, { backupManifest }) => Math.max(latest, backupManifest.max_timestamp), dates[before] ?? 0)
   const sides = { ...index, before, next, time, knownUntil, last: dates.length - 1 }
   const names = unique([next, before].flatMap((at) => archives[at]?.manifest.topics ?? []))
-  return { before, next, topics: names.map((topic) => decideTopic(sides, topic)) }
+  return {
+    before,
+    next,
+    topics: names.filter((topic) => only?.includes(topic) ?? true).map((topic) => decideTopic(sides, topic)),
+  }
 }

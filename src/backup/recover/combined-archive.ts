@@ -8,6 +8,7 @@
 //
 // The original topic is the one to bring back, and the live topic is the one that now has its name in the cluster. kdr
 // saves the live topic as a backup, the saved copy, before it replaces it.
+
 import { compact, sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
@@ -30,6 +31,7 @@ import {
 import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
 import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
 import type { TopicPart, TopicSources } from './topic-sources.ts'
+import { type Borrowing, type CompletedTopic, completeStoredTopic, describeTopicAtMoment } from './topic-state.ts'
 
 export interface CombineRequest {
   /** The ids of the later incarnations whose records stay in their copies. */
@@ -38,6 +40,8 @@ export interface CombineRequest {
   readonly toTime: Instant | null
   readonly retainedOnly?: true | undefined
   readonly sources: TopicSources
+  /** When the run chose its sources. A run of kdr 0.6.0 has none, and keeps the last settings and partitions. */
+  readonly chosenAt?: Instant | null
   /** The name of the saved copy of the live topic. With null, there is none, and the live records are left out. */
   readonly saved: string | null
   /**
@@ -64,6 +68,8 @@ export interface CombineSummary {
   readonly transactional: boolean
   /** Why the result may not be right for the applications. */
   readonly warnings: readonly string[]
+  /** How the topic differs from its last copy because of --to-time. */
+  readonly notes: readonly string[]
 }
 
 const findPartition = (topic: StoredTopic | null, partition: number): StoredPartition | undefined =>
@@ -170,6 +176,7 @@ export const listUnreadGroupReasons = ({ incomplete }: ArchiveManifest): readonl
 
 export interface CombinedTopic {
   readonly archive: RestoreArchive
+  readonly borrowing: Borrowing
   readonly summary: CombineSummary
 }
 
@@ -183,14 +190,17 @@ export const combineTopic = async (
   onProgress: (done: number, total: number) => void,
   signal: AbortSignal,
 ): Promise<CombinedTopic> => {
-  const { topic, sources } = request
+  const { topic, sources, toTime, chosenAt = null } = request
   const context: CombineContext = { request, rewrite: createSegmentRewriter(), warnings: [], signal }
-  const topics = new Map<string, StoredTopic>()
+  const topics = new Map<string, CompletedTopic>()
 
   /** Opens the backup of a part, once. A part without a backup is the live topic, and stands for its saved copy. */
-  const open = async (part: Pick<TopicPart, 'backup'> | null): Promise<StoredTopic | null> => {
+  const open = async (part: Pick<TopicPart, 'backup'> | null): Promise<CompletedTopic | null> => {
     const name = part === null ? null : (part.backup?.name ?? request.saved)
-    if (name !== null && !topics.has(name)) topics.set(name, await openStoredTopic(opened, name, topic, signal))
+    if (name !== null && !topics.has(name)) {
+      const stored = await openStoredTopic(opened, name, topic, signal)
+      topics.set(name, chosenAt === null ? stored : await completeStoredTopic(opened, stored, topic, signal))
+    }
     return topics.get(name ?? '') ?? null
   }
 
@@ -200,11 +210,18 @@ export const combineTopic = async (
   const base = untrimmedBase && { ...untrimmedBase, partitions: listStoredPartitions(archives, [topic]) }
   const [original, saved] = [await open(sources.original), await open({ backup: null })]
   const sourceMetadata = await (original ?? continuation ?? base)?.archive.metadata(signal)
-  const topicDescription = (
+  const latest = (
     original === null ? request.live : sourceMetadata?.topics.find(({ name }) => name === topic)
   ) as TopicBackup
+  const moment =
+    toTime === null || chosenAt === null
+      ? null
+      : await describeTopicAtMoment({ latest, time: toTime, now: chosenAt }, untrimmedBase, continuation, signal)
+  const topicDescription = moment?.description ?? latest
   const combined = await combineOriginal(context, topicDescription.partitions, base, continuation)
   const restored = sumBy(combined, ({ segments }) => countCombinedRecords(segments))
+  // Without a backup, a log that retention has trimmed is the usual case.
+  if (moment?.purged && (base !== null || restored === 0)) context.warnings.push(moment.purged)
   const segmentsToCheck = [
     ...combined.flatMap(({ segments }) => segments),
     ...(saved?.partitions ?? []).flatMap(({ segments }) => segments.map(toUnchangedSegment)),
@@ -219,7 +236,9 @@ export const combineTopic = async (
     if (stored !== null) later.push({ part, stored, isWithheld, groups: await listTopicGroups(stored, topic, signal) })
   }
 
-  const oldGroups = await listTopicGroups(original ?? continuation ?? base, topic, signal)
+  const oldGroups = (await listTopicGroups(original ?? continuation ?? base, topic, signal))
+    .map((group) => ({ ...group, offsets: group.offsets.filter(({ partition }) => partition < combined.length) }))
+    .filter(({ offsets }) => offsets.length > 0)
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
   const appended = sumBy(counts, ({ count }) => count)
 
@@ -236,7 +255,7 @@ export const combineTopic = async (
   const metadata = buildCombinedMetadata(
     [topicDescription],
     placed.map((each) => each.placed),
-    sourceMetadata,
+    moment ?? sourceMetadata,
   )
   const groupWarnings = compact([original, ...later.map(({ stored }) => stored)]).flatMap(({ archive: { manifest } }) =>
     listUnreadGroupReasons(manifest).map((why) => `${manifest.name}: ${why}`),
@@ -249,7 +268,9 @@ export const combineTopic = async (
       metadata,
       [combined],
     ),
+    borrowing: (moment === null ? original : (untrimmedBase ?? continuation))?.borrowing ?? {},
     summary: {
+      notes: moment?.notes ?? [],
       restored,
       deleted: deleted ?? null,
       appended,

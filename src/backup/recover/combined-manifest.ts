@@ -81,7 +81,7 @@ const toPartitionRow = ({ name, id }: TopicBackup, combined: CombinedPartition, 
 export const buildCombinedMetadata = (
   topics: readonly TopicBackup[],
   groups: readonly GroupBackup[],
-  source: BackupMetadata | undefined,
+  source: Pick<BackupMetadata, 'inheritedSettings'> | undefined,
 ): BackupMetadata => ({
   topics,
   acls: [],

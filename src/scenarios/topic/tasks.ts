@@ -48,7 +48,8 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
     // The restore's tasks read their archives through `open`, which here gives them the backup that is made in memory.
     const open: RestoreContext['open'] = async (world, signal) => {
       const request = { ...data, saved: records.value().saved?.name ?? null }
-      return { archives: [(await combine(world, incident.value(), request, signal)).archive], lossy: null }
+      const { archive, borrowing } = await combine(world, incident.value(), request, signal)
+      return { ...borrowing, archives: [archive], lossy: null }
     }
 
     const chosenBackup = chooseBackupChain(options, open)

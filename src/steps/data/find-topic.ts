@@ -101,6 +101,8 @@ export const isInLoadMode = ({ shape }: LiveTopic): boolean =>
 export interface TopicIncident {
   readonly topic: string
   readonly foundAt: Instant
+  /** The same time, or null in a run that kdr 0.6.0 began. */
+  readonly chosenAt: Instant | null
   readonly clusterId: string | null
   /** The topic that the cluster had when the run began. */
   readonly live: LiveTopic | null
@@ -299,7 +301,21 @@ const resolveIncident = async (
   }
 
   const streams = STREAMS_TOPIC_PATTERN.test(topic)
-  return { target: { topic, foundAt, clusterId, live, afterTime, sources, withheld, unsaved, laterOffsets, streams } }
+  return {
+    target: {
+      topic,
+      foundAt,
+      chosenAt: foundAt,
+      clusterId,
+      live,
+      afterTime,
+      sources,
+      withheld,
+      unsaved,
+      laterOffsets,
+      streams,
+    },
+  }
 }
 
 export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPeriod): string => {
@@ -340,7 +356,7 @@ export const findTopicIncident = (
     why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveIncident(world, options, openStore),
-    migrate: (journalled) => ({ withheld: [], ...journalled }),
+    migrate: (journalled) => ({ withheld: [], chosenAt: null, ...journalled }),
     preview: ({ topic, sources }, commands) => ({
       sentence: `recover ${topic} from ${listSourceBackups(sources).join(', then ') || 'its saved copy'}`,
       commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],
@@ -404,11 +420,21 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
   let cached: { readonly key: string; readonly combined: CombinedTopic } | null = null
   return async (
     world: Pick<ReadWorld, 'reportProgress'>,
-    { topic, sources, withheld, live, laterOffsets }: TopicIncident,
+    { topic, sources, chosenAt, withheld, live, laterOffsets }: TopicIncident,
     { toTime, retainedOnly, saved }: Pick<CombineRequest, 'toTime' | 'retainedOnly' | 'saved'>,
     signal: AbortSignal,
   ): Promise<CombinedTopic> => {
-    const request = { topic, toTime, retainedOnly, sources, withheld, saved, live: live?.shape ?? null, laterOffsets }
+    const request = {
+      topic,
+      toTime,
+      retainedOnly,
+      sources,
+      chosenAt,
+      withheld,
+      saved,
+      live: live?.shape ?? null,
+      laterOffsets,
+    }
     const key = JSON.stringify(encodeJournalValue(request))
     const progress = (done: number, total: number) =>
       world.reportProgress({
@@ -466,13 +492,15 @@ export const combineTopicRecords = (
         },
       }
     },
-    summary: ({ restored, appended, removed, deleted, saved, warnings }) =>
+    migrate: (journalled) => ({ notes: [], ...journalled }),
+    summary: ({ restored, appended, removed, deleted, saved, warnings, notes }) =>
       compact([
         `${plural(restored, 'record')} to restore`,
         appended > 0 && `${appended} to append`,
         removed > 0 && `${removed} to remove`,
         deleted && describeDeletedRecords(deleted, { retainedOnly }),
         saved === null && countOffsets(incident.value().live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
+        ...notes,
         ...warnings.map((warning) => `WARNING: ${warning}`),
       ]).join('; '),
   })

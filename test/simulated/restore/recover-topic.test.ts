@@ -320,6 +320,28 @@ describe('recovering a topic with --to-time', () => {
     },
   )
 
+  it.each([
+    ['ok', []],
+    ['backupIncomplete', NEW],
+  ])('undoes a later setting and a purge, and ends as %s if no backup has %j', async (exit, unsaved) => {
+    const shop = new Shop()
+    await shop.send(OLD)
+    await shop.backUp()
+    const saved = await shop.read()
+    await shop.send(unsaved)
+    const [toTime, { restore }] = [shop.simulation.clock.now(), shop.simulation.write]
+    const ends = (await shop.read()).map(({ length }, partition) => ({
+      topic: 'orders',
+      partition,
+      before: BigInt(length),
+    }))
+    await restore.alterTopics(new Map([['orders', { 'retention.ms': '1000' }]]), NO_ABORT)
+    await restore.deleteRecords(ends, NO_ABORT)
+    await shop.send(BAD)
+    expect([(await shop.recover(topicScenario, { toTime })).exit, await shop.read()]).toEqual([exit, saved])
+    expect(shop.simulation.state.topics.get('orders')?.configs.get('retention.ms')).toBe('86400000')
+  })
+
   it('refuses a time after the last record', async () => {
     const shop = await openBackedUp()
     expect(await shop.recover(topicScenario, { toTime: shop.simulation.clock.now() })).toMatchObject({

@@ -283,6 +283,21 @@ const readFinalManifest = async (
   }
 }
 
+/** Like `loadManifestPair`, but without the search for contradictions, which is slow with many partitions. */
+export const readManifestPair = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
+  const where = toManifestFileName(name)
+  const text = await readManifestFileText(store, name, signal)
+  const backupManifest = parseBackupManifest(text, where)
+  for (const what of findBackupNameProblems(backupManifest, name)) throw corruptArchiveError({ where, what })
+  const sizeProblems = await checkPartSizes(store, backupManifest, signal)
+  // The manifest is at the end of the last part, so it is unreadable if that part is cut off. In that case, report the
+  // wrong size, which is the better explanation.
+  const manifest = await readFinalManifest(store, backupManifest, signal).catch((error: unknown) => {
+    throw sizeProblems[0] === undefined ? error : corruptArchiveError(sizeProblems[0], error)
+  })
+  return { text, backupManifest, manifest, sizeProblems }
+}
+
 export interface CheckedManifestPair extends IndexedManifestPair {
   /** Contradictions between the manifest file, the sizes of the parts and the manifest. */
   readonly problems: readonly ArchiveProblem[]
@@ -297,16 +312,7 @@ export const loadManifestPair = async (
   name: string,
   signal: AbortSignal,
 ): Promise<CheckedManifestPair> => {
-  const where = toManifestFileName(name)
-  const text = await readManifestFileText(store, name, signal)
-  const backupManifest = parseBackupManifest(text, where)
-  for (const what of findBackupNameProblems(backupManifest, name)) throw corruptArchiveError({ where, what })
-  const sizeProblems = await checkPartSizes(store, backupManifest, signal)
-  // The manifest is at the end of the last part, so it is unreadable if that part is cut off. In that case, report the
-  // wrong size, which is the better explanation.
-  const manifest = await readFinalManifest(store, backupManifest, signal).catch((error: unknown) => {
-    throw sizeProblems[0] === undefined ? error : corruptArchiveError(sizeProblems[0], error)
-  })
+  const { text, backupManifest, manifest, sizeProblems } = await readManifestPair(store, name, signal)
   const { index, problems } = checkManifestConsistency(text, backupManifest, manifest)
   return { backupManifest, manifest, index, problems: [...sizeProblems, ...problems] }
 }

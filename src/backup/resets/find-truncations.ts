@@ -9,7 +9,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
-import { loadManifestPair } from '../read/read-archive.ts'
+import { readManifestPair } from '../read/read-archive.ts'
 import { findNotedBackup, isResetNote, judgeNotedLoss, listNotedLosses, type NotedLoss } from './noted-losses.ts'
 import { type ResetNote, type ShrunkenTopic, selectRestoreNotes } from './notes.ts'
 import { selectLackingTopics } from './records.ts'
@@ -69,7 +69,7 @@ async function* listBaselines(search: TruncationSearch, unread: string[]): Async
   for (const backup of compared) {
     const at = parseInstant(backup.date)
     try {
-      const topics = listBackedUpTopics((await loadManifestPair(store, backup.name, signal)).manifest)
+      const topics = listBackedUpTopics((await readManifestPair(store, backup.name, signal)).manifest)
       yield { backup, at, topics: topics.filter(({ name }) => at > (restore?.at ?? 0) || !restored.has(name)) }
     } catch (error) {
       if (!isFileError(error)) throw error

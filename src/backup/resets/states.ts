@@ -10,7 +10,7 @@ import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
-import { loadManifestPair } from '../read/read-archive.ts'
+import { readManifestPair } from '../read/read-archive.ts'
 import { readSavedSurvey, type SavedSurveyFile } from '../saved-surveys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 
@@ -60,7 +60,7 @@ export const readBackupState = async (
   name: string,
   signal: AbortSignal,
 ): Promise<EarlierState> => {
-  const { manifest } = await loadManifestPair(store, name, signal)
+  const { manifest } = await readManifestPair(store, name, signal)
   const ids = new Map(manifest.partitions.map(({ topic, topicId }) => [topic, topicId]))
   // Of the topics that --topic has left out, a backup has only the names. They may have had records.
   const leftOut = listTopicsLeftOutOfBackup(manifest).filter(isUserTopic)

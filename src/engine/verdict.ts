@@ -45,6 +45,9 @@ const collectFindings = ({ findings, undoneWork }: RunContext) => {
   }
 }
 
+const formatPeriod = (context: RunContext, length: number): string =>
+  `${collectFindings(context).isLossUpperBound ? 'at most ' : ''}${formatDuration(length)}`
+
 /**
  * Lists the findings from which the loss is decided. After a restore or a failover, the data comes from a backup or a
  * standby cluster, so findings about the old disks no longer apply. The lost period replaces them.
@@ -55,7 +58,7 @@ const listLossFindings = (context: RunContext): readonly LossFinding[] => {
   const period = getLossWindow(context)?.lost
   if (period === undefined) return [...unproven, ...losses.findings]
   const doubt = period.known
-    ? period.value > 0 && `the records of ${formatDuration(period.value)} are lost`
+    ? period.value > 0 && `the records of ${formatPeriod(context, period.value)} are lost`
     : period.why
   return [...unproven, buildLossFinding('journal', period.by, { doubts: compact([doubt]) })]
 }
@@ -116,7 +119,7 @@ const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
   const acceptance = context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'
-  return `; the records of ${formatDuration(window.lost.value)} are lost${acceptance}`
+  return `; the records of ${formatPeriod(context, window.lost.value)} are lost${acceptance}`
 }
 
 const MAX_NAMED_SHORTFALLS = 3

@@ -15,7 +15,7 @@ export interface BrokerFinding {
 }
 
 /** The last signs of life of a cluster, from its backups, saved states and sightings. */
-export interface LastSeen {
+interface LastSeen {
   readonly at: Instant
   readonly location: PlatformLocation | null
   /** The brokers in the last backup. */

@@ -7,7 +7,7 @@ import type { StoredPartition } from '../restore/stored-partitions.ts'
 import { getRetentionBytes, getRetentionMs } from '../restore/topic-configs.ts'
 
 /** A topic's own settings in one backup, and the defaults of the brokers then. */
-export interface SavedSettings {
+interface SavedSettings {
   readonly own: Readonly<Record<string, string | null>>
   readonly inherited: Readonly<Record<string, string>>
 }

@@ -10,7 +10,7 @@ import type { RestoreArchive } from '../restore/options.ts'
 import { isRepartitionTopic } from '../topic-selection.ts'
 
 /** Consecutive archives of one chain that have one log of a topic. Both indexes are included. */
-export interface ArchiveSpan {
+interface ArchiveSpan {
   readonly from: number
   readonly to: number
 }

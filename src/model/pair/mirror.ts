@@ -117,7 +117,7 @@ export interface MirrorConnectorConfig {
   readonly name: string
   readonly config: Readonly<Record<string, string>>
   /** The configurations that its tasks had when it last ran. */
-  readonly tasks?: readonly Readonly<Record<string, string>>[] | undefined
+  readonly taskConfigs?: readonly Readonly<Record<string, string>>[] | undefined
   readonly isPaused?: boolean
 }
 
@@ -164,7 +164,7 @@ export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | n
  */
 const countAssigned = (sources: readonly MirrorConnectorConfig[]): MirrorSettings['assigned'] => {
   const counts = new Map<string, number>()
-  for (const { config, tasks = [] } of sources) {
+  for (const { config, taskConfigs: tasks = [] } of sources) {
     const names = tasks.flatMap((task) => splitList(task['task.assigned.partitions'] ?? ''))
     if (names.length === 0 || ['topics', 'topics.exclude'].some((key) => tasks[0]?.[key] !== config[key])) return null
     for (const { topic, partition } of names.map(parsePartition))
@@ -230,7 +230,7 @@ export const toMirrorSettings = (
   const checkpoints = listOfClass('MirrorCheckpointConnector').map(({ config }) => config)
   const [firstConfig] = configs
   if (firstConfig === undefined) return null
-  const tasks = sourceConnectors.flatMap((each) => each.tasks ?? [])
+  const tasks = sourceConnectors.flatMap((each) => each.taskConfigs ?? [])
   const hasAlias = firstConfig['source.cluster.alias'] !== ''
   return {
     source,

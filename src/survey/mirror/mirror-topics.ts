@@ -234,7 +234,7 @@ const readStoredConnectors = async (
     // Connect rewrites the tasks in order from task 0, and never deletes surplus tasks of an earlier configuration. So
     // the current tasks are those from the last record of task 0 on.
     const keys = [...stored.keys()].filter((each) => each.replace(/-\d+$/, '') === `task-${name}`)
-    return { name, config, tasks: compact(keys.slice(keys.indexOf(`task-${name}-0`)).map(getConfig)), isPaused }
+    return { name, config, taskConfigs: compact(keys.slice(keys.indexOf(`task-${name}-0`)).map(getConfig)), isPaused }
   })
 }
 

@@ -114,11 +114,11 @@ const readMirrorView = async (
   const sides = { source: asksSource && control.kind !== 'service' ? source.ports : null, target: target.ports }
   const stored = await readStoredSettings(sides, { ...names, policy: policy ?? reported?.policy }, signal)
 
-  // Connect's REST interface shows no tasks of a stopped connector. So take the tasks' partitions from the stored
-  // settings, if these describe the same connectors.
+  // Connect's status lacks the configurations of the tasks. So take what follows from them from the stored settings,
+  // if these describe the same connectors.
   const hasSameConnectors = stored.settings?.connectors.toSorted().join() === reported?.connectors.toSorted().join()
-  const assigned = (hasSameConnectors && stored.settings?.assigned) || null
-  const settings = reported?.enabled ? { ...reported, assigned, dedicated: null } : stored.settings
+  const { assigned = null, isOld = null } = (hasSameConnectors && stored.settings) || {}
+  const settings = reported?.enabled ? { ...reported, assigned, isOld, dedicated: null } : stored.settings
   const heartbeat = await readMirroredHeartbeat(target.ports, stored.route, signal)
   return { ...status, ...stored, control: control.kind, settings, heartbeat }
 }

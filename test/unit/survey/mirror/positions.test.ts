@@ -26,7 +26,7 @@ const buildSettings = (task: Record<string, string>) => {
     'source.cluster.alias': 'a',
     'target.cluster.alias': 'b',
   }
-  return toMirrorSettings([{ name: 'source', config, tasks: [task] }], 'a', 'b')
+  return toMirrorSettings([{ name: 'source', config, taskConfigs: [task] }], 'a', 'b')
 }
 const [NEW_MIRROR, OLD_MIRROR] = [buildSettings({ 'task.index': '0' }), buildSettings({})]
 
@@ -503,3 +503,9 @@ it.each([
     expect(await findUndrained(link, { topics: ['t'] }, NO_ABORT)).toMatchObject(behind)
   },
 )
+
+it("does not take the tasks in Connect's status for those of an old MirrorMaker", () => {
+  const config = { 'connector.class': 'MirrorSourceConnector' }
+  const described = { name: 'source', config, tasks: [{ id: 0, state: 'RUNNING' }] }
+  expect(toMirrorSettings([described], 'source', 'target')?.isOld).toBeNull()
+})

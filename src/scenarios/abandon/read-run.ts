@@ -2,6 +2,7 @@
 import { readAbandonAttempt, readJournalsOf } from '../../engine/abandonment.ts'
 import { type JournalLine, readJournal } from '../../engine/journal.ts'
 import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
+import { isHarmlessEffect } from '../../engine/step.ts'
 import { toSharedIdentity } from '../../model/node.ts'
 import { isPairRunKind, PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
@@ -40,6 +41,16 @@ const readRemainingChanges = (store: RunStore, id: string, lines: Lines): Abando
   return readTemporaryChanges(lines, ...later).filter(({ run }) => run === id)
 }
 
+const findUnfinishedMove = (store: RunStore, lines: Lines): AbandonedRun['unfinishedMove'] => {
+  const [first] = lines
+  if (first?.type !== 'run.started' || !isPairRunKind(first.scenario)) return undefined
+  const hasBegun = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
+  const isFinished = readJournalsOf(store, PAIR_RUN_KINDS)
+    .filter((each) => nameSubject(each) === nameSubject(lines) && getLastChange(each) >= getLastChange(lines))
+    .some((each) => each.some((line) => line.type === 'step.settled' && line.step === 'finish-move'))
+  return hasBegun && !isFinished ? { pair: first.cluster, kind: first.scenario } : undefined
+}
+
 /** `applications` are those of the configuration, because a journal lacks the secrets in their URLs. */
 export const readAbandonedRun = (
   store: RunStore,
@@ -54,6 +65,7 @@ export const readAbandonedRun = (
     lines,
     mayLackLines: store.find(id).shared?.copy?.complete === false,
     changes: readRemainingChanges(store, id, lines),
+    unfinishedMove: findUnfinishedMove(store, lines),
     healthUrls: new Map(applications.map(({ name, health }) => [name, health])),
     readAgain,
     readRuns: (scenarios) => readJournalsOf(store, scenarios),

@@ -34,7 +34,7 @@ const listUndoAspects = ({ lines, changes }: AbandonedRun): readonly SurveyAspec
 }
 
 const adviseNext = (run: AbandonedRun, { topics }: AbandonOptions): Message => {
-  const move = run.changes.find((each) => each.move)?.move
+  const move = run.unfinishedMove
   if (move !== undefined) return advise`choose a side. To finish the move: ${formatMoveCommand(move.kind, move.pair)}`
   const restore = readAbandonedRestore(run)
   const startsAgain =

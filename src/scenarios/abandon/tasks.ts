@@ -18,7 +18,7 @@ export const wireAbandon = (run: AbandonedRun, options: AbandonOptions, sources:
   // kdr never reverses a move, so its stopped nodes and applications stay stopped.
   const undo: UndoContext = { run, changes: run.changes.filter(({ move }) => !move), reasons: new Map() }
   return {
-    checkRun: [checkRunUnfinished(run), showLeftChanges(run.changes)],
+    checkRun: [checkRunUnfinished(run), showLeftChanges(run)],
     ...buildTopicTasks(run, options, sources),
     undoChanges: [
       ...undoNodeChanges(undo),

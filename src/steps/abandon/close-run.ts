@@ -11,6 +11,8 @@ export interface AbandonedRun {
   readonly id: string
   readonly folder: string
   readonly changes: readonly TemporaryChange[]
+  /** Set if the run has begun to move a pair, and no run has finished a move of that pair since. */
+  readonly unfinishedMove?: TemporaryChange['move']
   readonly healthUrls: ApplicationHealthUrls
   /** Its journal, as the command has read it before it took the lock. */
   readonly lines: readonly JournalLine[]

@@ -1,6 +1,6 @@
 // Turns the task that takes a temporary change back into one that acts only if that is safe now. In a recovery, a
 // refusal ends the run. Here the change stays instead, and the ending says why.
-import { groupBy } from '../../collections.ts'
+import { compact, groupBy } from '../../collections.ts'
 import { describeRefusal, runGuards } from '../../engine/approval.ts'
 import { checkLeftChanges, listLeftAspects } from '../../engine/left-changes/check.ts'
 import { describeLeftChanges } from '../../engine/left-changes/describe.ts'
@@ -85,8 +85,10 @@ export const undoIfSafe = ({ changes, reasons }: UndoContext, rule: UndoRule, st
   return [{ ...step, resolve, optional: true }]
 }
 
+const UNFINISHED_MOVE = 'an unfinished move, so a mirror may still run, and both clusters may take writes'
+
 /** Builds the task that shows, before any question, what the run has left. */
-export const showLeftChanges = (changes: readonly TemporaryChange[]): Step =>
+export const showLeftChanges = ({ changes, unfinishedMove }: AbandonedRun): Step =>
   inspect<{ readonly left: readonly string[] }>({
     id: 'abandon-find-changes',
     title: 'Find the temporary changes of the run',
@@ -95,14 +97,14 @@ export const showLeftChanges = (changes: readonly TemporaryChange[]): Step =>
     budget: { expected: seconds(3) },
     brief: true,
     resolve: async (world) => {
-      if (changes.length === 0) return { target: { left: [] } }
+      if (changes.length === 0) return { target: { left: unfinishedMove ? [UNFINISHED_MOVE] : [] } }
       const survey = await world.survey()
       const described = describeLeftChanges(checkLeftChanges(changes, survey), {
         survey,
         commands: world.platform.commands,
       })
       const left = described.map(({ what, state }) => advise`${what}${state === 'unchecked' ? ' (not checked)' : ''}`)
-      return { target: { left: spellCommands(left, world.selection) } }
+      return { target: { left: compact([...spellCommands(left, world.selection), unfinishedMove && UNFINISHED_MOVE]) } }
     },
     summary: ({ left }) =>
       left.length === 0 ? 'The run has left no temporary change' : `Left by the run: ${left.join('; ')}`,

@@ -64,6 +64,16 @@ describe('a temporary change', () => {
   })
 })
 
+it('advises finishing a failback that was abandoned with its reverse mirror running', async () => {
+  const incident = await findAbandonCase('failback').open()
+  const run = await killAt(incident, 'step.started', 'fence-source')
+  const details: string[] = []
+  const events = (event: RunEvent) => event.type === 'step.settled' && details.push(event.detail)
+  const { hint } = await executeRun({ ...(await composeAbandon(incident.boot().deps, run, incident)), events })
+  expect(hint).toContain('To finish the move: kdr failback')
+  expect(details.join()).toContain('both clusters may take writes')
+})
+
 it('passes the loss of a run on to the next recovery, also after days', async () => {
   const incident = await findAbandonCase('the last ISR lost in kraft').open()
   const run = await killAt(incident, 'step.settled', 'elect-unclean')

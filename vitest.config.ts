@@ -24,7 +24,7 @@ const RELOADING_FILES = [
   'test/simulated/losses/assess-comparison.test.ts',
   'test/simulated/*/{abandon-command,left-changes,missing-data,objectives,restore-broker-failure}.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
-  'test/simulated/diagnosis/{reset-ways-out,shrunken-logs}.test.ts',
+  'test/simulated/diagnosis/{reset-ways-out,shrunken-logs,write-test}.test.ts',
 ]
 
 // Tests without real servers share the modules of their worker: loading the source for each file took longer than the

@@ -445,6 +445,7 @@ const runPreflight = async (context: RunContext): Promise<void> => {
   // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each step.
   if (approver.missingFlags === undefined) return
   const rehearsal = await rehearseWithRetry(context)
+  if (context.deps.scenario.probesFirst && rehearsal.verdict.cause === 'nothing-to-recover') return
   if (rehearsal.outcome === 'refused' || rehearsal.outcome === 'unknown')
     throw new RunHalt(
       rehearsal.why,

@@ -7,6 +7,7 @@ import {
   describeSchemaVersion,
   type RecordSchemaCheck,
   type RegistryProbeResult,
+  type RegistryView,
   type SchemaKey,
 } from '../model/schema-registry.ts'
 import type { Survey } from '../model/survey.ts'
@@ -27,6 +28,9 @@ import {
   subtractSchemas,
 } from './schema-registry.ts'
 
+export const describeServingInstances = ({ instances: { length } }: RegistryView): string =>
+  length === 1 ? 'the instance answers and leads' : `${length} instances answer, one of them leads`
+
 const checkInstancesAnswer = (now: Survey): CheckOutcome => {
   const view = getRegistryView(now)
   if (view === null) return unknownCheck(now.registry.known ? 'no registry' : now.registry.why)
@@ -40,10 +44,7 @@ const checkInstancesAnswer = (now: Survey): CheckOutcome => {
   const problem = findRegistryLeaderProblem(view)
   if (!problem.known) return unknownCheck('the leader of the registry')
   if (problem.value !== null) return failCheck(problem.value)
-  return passCheck(
-    toEvidence(view.instances.length, 'instance'),
-    `${view.instances.length} instances answer, one of them leads`,
-  )
+  return passCheck(toEvidence(view.instances.length, 'instance'), describeServingInstances(view))
 }
 
 const checkRegistryDependencies = (now: Survey): CheckOutcome => {
@@ -76,7 +77,7 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[], hasBa
         joinTruncated(missing.map(describeSchemaVersion), 3),
     )
 
-  const onEveryInstance = `the same on ${view.instances.length} instances`
+  const onEveryInstance = `the same on ${plural(view.instances.length, 'instance')}`
   const noList = hasBackup ? '' : '; kdr has no earlier list that shows whether one is missing'
   const text =
     expected.length > 0

@@ -15,7 +15,7 @@ import type { KafkaRecord } from '../ports/kafka.ts'
 import { joinTruncated } from './findings.ts'
 
 /** Returns the topic that a subject such as `orders-value` names, or undefined if the subject has another form. */
-const getSubjectTopic = (version: SchemaKey): string | undefined =>
+export const getSubjectTopic = (version: SchemaKey): string | undefined =>
   /^(.+)-(?:key|value)$/.exec(toPlainSubject(version))?.[1]
 
 /**
@@ -46,6 +46,14 @@ export const listLostUses = (uses: readonly SchemaUse[], versions: readonly Sche
   const findSchema = createSchemaFinder(versions)
   return uses.filter((use) => findSchema(use) === undefined)
 }
+
+/** Returns the beginning of a sentence about lost schemas, if sampled records of `topics` use them. */
+export const describeUndecodableTopics = ({
+  topics,
+}: {
+  readonly backup: string
+  readonly topics?: readonly string[]
+}): string => (topics === undefined ? '' : `records of ${joinTruncated(topics)} do not decode: `)
 
 export interface AmbiguousId {
   readonly id: number

@@ -6,13 +6,14 @@
 // exported list of schemas.
 import { compact, groupBy, unique } from '../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../model/advice.ts'
+import { isSameAddress, urlToHostPort } from '../model/connection.ts'
 import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../model/contents.ts'
-import { shellQuote } from '../model/escaping.ts'
 import { explainUnread, hasFacts, listNodesWithRole } from '../model/facts.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, known, listKnownValues, unknown } from '../model/known.ts'
 import type { ClusterNode, NodeSettings } from '../model/node.ts'
 import { formatPartition, getEffectiveMinIsr } from '../model/partitions.ts'
 import {
+  DEFAULT_REGISTRY_TOPIC_AND_GROUP,
   describeSchemaVersion,
   type RegistryInstance,
   type RegistryView,
@@ -32,6 +33,7 @@ import {
   ruleUnknown,
 } from './diagnosis/rules.ts'
 import { joinTruncated } from './findings.ts'
+import { describeUndecodableTopics } from './schema-ids.ts'
 
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
 const REGISTRY_STARTUP_MS = minutes(2)
@@ -46,6 +48,8 @@ interface RegistryDependencyProblem {
   readonly lacksData: boolean
   /** What to do, if a repair of Kafka is not the answer. */
   readonly instead?: Message
+  /** Set if the registry's recovery repairs the topic: it alters a `policy` in place, and otherwise needs an export. */
+  readonly shape?: 'missing' | 'partitions' | 'policy'
 }
 
 const knownProblem = (because: string, ...protects: readonly string[]): RegistryDependencyProblem => ({
@@ -59,12 +63,12 @@ const unreadableProblem = (because: string, ...protects: readonly string[]): Reg
   lacksData: true,
 })
 
-const adviseMissingSchemasTopic = (topic: string): Message =>
-  advise`if the topic has another name, set schemaRegistry.topic.
-    If it was deleted, run ${kdr('schemas', 'export', 'FILE')} while an instance still has the schemas in its memory,
-    create the topic again (kafka-topics --create --topic ${shellQuote(topic)} --partitions 1
-    --config cleanup.policy=compact --bootstrap-server BROKER, with its replication factor),
-    then run ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
+export const adviseExportAndRestore = (): Message =>
+  advise`run ${kdr('schemas', 'export', 'FILE')}, then ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
+
+const adviseMissingSchemasTopic = (): Message =>
+  advise`${adviseExportAndRestore()}. If no instance runs, use --backup latest instead.
+    If the topic only has another name, set schemaRegistry.topic`
 
 const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProblem | null => {
   if (!now.partitions.known) return unreadableProblem(`the partitions could not be read: ${now.partitions.why}`, topic)
@@ -75,13 +79,15 @@ const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProble
   if (info === undefined || row === undefined)
     return {
       ...knownProblem(`${topic} does not exist: a registry that starts now would silently create an empty one`, topic),
-      instead: adviseMissingSchemasTopic(topic),
+      instead: adviseMissingSchemasTopic(),
+      shape: 'missing',
     }
   if (more.length > 0)
-    return knownProblem(
-      `${topic} has ${more.length + 1} partitions instead of one: the order of its records is lost`,
-      topic,
-    )
+    return {
+      ...knownProblem(`${topic} has ${more.length + 1} partitions instead of one: a registry refuses to start`, topic),
+      instead: adviseExportAndRestore(),
+      shape: 'partitions',
+    }
   if (!info.cleanupPolicy.known)
     return unreadableProblem(`cleanup.policy of ${topic} could not be read: ${info.cleanupPolicy.why}`, topic)
   if (info.cleanupPolicy.value !== 'compact')
@@ -91,8 +97,8 @@ const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProble
           'a registry refuses to start, and schemas expire',
         topic,
       ),
-      instead: advise`run ${kdr('schemas', 'export', 'FILE')} first,
-          then kafka-configs --alter --topic ${shellQuote(topic)} --add-config cleanup.policy=compact`,
+      instead: kdr('recover', 'schema-registry'),
+      shape: 'policy',
     }
 
   const name = formatPartition(row)
@@ -147,6 +153,12 @@ export const findProvenDependencyProblem = (now: Survey): RegistryDependencyProb
   return problem?.lacksData === true && doesBrokerAnswer(now) ? null : problem
 }
 
+/** Whether the registry's topic must be created again. */
+export const needsNewSchemasTopic = (now: Survey): boolean => {
+  const shape = findDependencyProblem(now)?.shape
+  return shape === 'missing' || shape === 'partitions'
+}
+
 /**
  * Lists the URLs that several instances were seen to advertise. The group then elects no leader (SchemaRegistryCoordinator,
  * DUPLICATE_URLS).
@@ -190,6 +202,40 @@ export const findRegistryLeaderProblem = (view: RegistryView): Known<string | nu
 const isStillStarting = (now: Survey, { startedAt }: ClusterNode): boolean =>
   startedAt.known && startedAt.value !== null && now.takenAt - startedAt.value < REGISTRY_STARTUP_MS
 
+const HANGS = 'accepts connections, but answers nothing'
+
+/** Says how an instance that answers disagrees with its topic or its group, or returns null. */
+const describeDrift = ({ topic, group }: RegistryView, { missed, isOutsideGroup }: RegistryInstance): string | null => {
+  if (missed !== undefined) return `no longer follows ${topic}`
+  return isOutsideGroup ? `is no member of group ${group}` : null
+}
+
+/** Finds instances that are set up as parts of different registries. No restart repairs that. */
+export const findRegistryMixUp = (now: Survey): { readonly because: string; readonly advice: string } | null => {
+  const view = getRegistryView(now)
+  if (view === null) return null
+  const advice =
+    'give all instances of a registry the same kafkastore.topic and schema.registry.group.id, which no other registry may use. Then restart those that you have changed'
+  if (view.leader.known && view.leader.value?.isForeign)
+    return {
+      because: `${view.leader.value.url} leads group ${view.group}, but has other schemas than ${view.topic}: new schemas may go to another registry`,
+      advice: `if that instance belongs to this registry, restart it. Otherwise ${advice}`,
+    }
+
+  // The settings of an instance that is down may be incomplete, and must not keep kdr from starting it.
+  const serving = view.instances.filter(({ reads }) => isKnownTrue(reads))
+  const settings = listKnownValues(compact(serving.map(({ member }) => findNodeByName(now, member ?? '')?.configured)))
+  const [topics = [], groups = []] = [
+    settings.map((each) => each['kafkastore.topic'] ?? DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic),
+    settings.map((each) => each['schema.registry.group.id'] ?? DEFAULT_REGISTRY_TOPIC_AND_GROUP.group),
+  ].map(unique)
+  if (topics.length > 1 && groups.length === 1)
+    return { because: `the instances share a leader, but use different topics: ${topics.join(', ')}`, advice }
+  return groups.length > 1 && view.instances.some(({ isOutsideGroup }) => isOutsideGroup)
+    ? { because: `the instances are in different groups, each with its own leader: ${groups.join(', ')}`, advice }
+    : null
+}
+
 export interface RegistryRestartNeed {
   readonly instance: RegistryInstance
   readonly member: ClusterNode
@@ -204,6 +250,8 @@ const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInst
   if (node === undefined || !node.state.known || node.state.value === 'pending') return null
   if (node.state.value === 'stopped' && node.restartPolicy === 'always') return null
   if (node.state.value !== 'running') return { instance, member: node, because: `the instance is ${node.state.value}` }
+  const fault = instance.hangs ? HANGS : describeDrift(view, instance)
+  if (fault !== null) return { instance, member: node, because: `the instance ${fault}` }
   if (isKnownFalse(instance.reads))
     return isStillStarting(now, node)
       ? null
@@ -242,6 +290,18 @@ export const listRegistryRestarts = (now: Survey): readonly RegistryRestartNeed[
 export const listAnsweringUrls = (now: Survey): readonly string[] =>
   (getRegistryView(now)?.instances ?? []).filter(({ reads }) => isKnownTrue(reads)).map(({ url }) => url)
 
+/** Lists the instances, beginning with the leader. */
+export const listLeaderFirst = (now: Survey): readonly RegistryInstance[] => {
+  const view = getRegistryView(now)
+  const leader = view?.leader.known ? view.leader.value?.url : undefined
+  const leads = ({ url, member }: RegistryInstance) =>
+    leader !== undefined &&
+    [urlToHostPort(url), ...(findNodeByName(now, member ?? '')?.addresses ?? [])].some((address) =>
+      isSameAddress(address, urlToHostPort(leader)),
+    )
+  return (view?.instances ?? []).toSorted((a, b) => Number(leads(b)) - Number(leads(a)))
+}
+
 /** Keys of `expected` that `actual` lacks, or has with another text. */
 export const subtractSchemas = (expected: readonly SchemaKey[], actual: readonly SchemaKey[]): readonly SchemaKey[] => {
   const present = groupBy(actual, toSchemaIdentity)
@@ -249,17 +309,25 @@ export const subtractSchemas = (expected: readonly SchemaKey[], actual: readonly
   return expected.filter((key) => present.get(toSchemaIdentity(key))?.some((other) => isSameText(key, other)) !== true)
 }
 
+const undelete = (keys: readonly SchemaKey[]) => keys.map((key) => ({ ...key, deleted: false }))
+
 /**
  * Lists the versions of `earlier` that the topic lacks without a record of their deletion. Empty if it was not read.
  */
 export const listLostSchemas = ({ stored }: RegistryView, earlier: readonly SchemaKey[]): readonly SchemaKey[] => {
   if (!stored.known) return []
   const removed = new Set(stored.value.removed)
-  const undelete = (keys: readonly SchemaKey[]) => keys.map((key) => ({ ...key, deleted: false }))
   return subtractSchemas(undelete(earlier), undelete(stored.value.keys)).filter(
     (key) => !removed.has(toVersionKey(key)),
   )
 }
+
+/** Lists the schemas of `inMemory` that the topic has lost, and that the manifest lacks too. */
+export const listUnsavedSchemas = (
+  view: RegistryView,
+  inMemory: readonly SchemaKey[],
+  manifest: readonly SchemaKey[],
+): readonly SchemaKey[] => subtractSchemas(listLostSchemas(view, inMemory), undelete(manifest))
 
 /**
  * Lists the schemas of a backup that the registry has lost. If the registry has another schema under the same id, that
@@ -281,6 +349,35 @@ export const listMemoryOnlySchemas = (view: RegistryView | null): readonly strin
           .flatMap((held) => listLostSchemas(view, held))
           .map(describeSchemaVersion),
   )
+
+/** A starting instance writes to its topic within this time (kafkastore.init.timeout.ms). */
+const FIRST_WRITE_MS = minutes(1)
+
+/** Returns a sign that the topic may lack schemas which this node has in its unreadable memory, or null. */
+export const findSignOfTopicLoss = (now: Survey, name: string): string | null => {
+  const view = getRegistryView(now)
+  if (view === null) return null
+  if (findDependencyProblem(now)?.shape === 'missing') return `${view.topic} was deleted`
+  // The guard for the memory refuses while the topic is unread.
+  if (!view.stored.known) return null
+  const { keys, firstWrittenAt = 0 } = view.stored.value
+  if (keys.length === 0) return `${view.topic} was found empty`
+  if (listMemoryOnlySchemas(view).length > 0) return `${view.topic} has lost schemas that another instance has`
+  const startedAt = findNodeByName(now, name)?.startedAt
+  const isNewer = startedAt?.known && startedAt.value !== null && firstWrittenAt > startedAt.value + FIRST_WRITE_MS
+  return isNewer ? `${view.topic} was created again after the start of ${name}` : null
+}
+
+/** Whether an instance still serves schemas that its topic is not known to have. */
+export const mayHoldLastSchemas = (now: Survey): boolean => {
+  const view = getRegistryView(now)
+  if (view === null || view.standalone) return false
+  if (view.stored.known && !view.isUncompared) return listMemoryOnlySchemas(view).length > 0
+  return view.instances.some(({ reads, empty }) => isKnownTrue(reads) && !empty)
+}
+
+export const adviseExportFirst = (): Message =>
+  advise`first run ${kdr('schemas', 'export', 'FILE')}, because the running Schema Registry may have schemas only in its memory`
 
 /**
  * Updates the manifest with the versions that were soft-deleted after it was written, so that they do not count as
@@ -310,10 +407,10 @@ export const listUnexpectedSchemas = (
 // it.
 
 const listInstancesDown = (survey: Survey, view: RegistryView): readonly string[] =>
-  view.instances.flatMap(({ url, member: node, reads }) => {
+  view.instances.flatMap(({ url, member: node, reads, hangs }) => {
     const state = node === null ? undefined : findNodeByName(survey, node)?.state
     if (state?.known === true && state.value !== 'running') return [`${node} is ${state.value}`]
-    return isKnownFalse(reads) ? [`${node ?? url} does not answer`] : []
+    return isKnownFalse(reads) ? [`${node ?? url} ${hangs ? HANGS : 'does not answer'}`] : []
   })
 
 /**
@@ -369,8 +466,20 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
   if (dependency !== null && !dependency.lacksData)
     return {
       ...ruleMatches(verdict, dependency.because, by),
-      advice: dependency.instead ?? 'repair Kafka first, and leave the registry running',
+      ...(dependency.shape !== 'policy' && {
+        advice: dependency.instead ?? 'repair Kafka first, and leave the registry running',
+      }),
     }
+
+  const faults = compact([
+    ...view.instances.map((each) => {
+      const drift = describeDrift(view, each)
+      const missed = each.missed ? `, and has missed ${joinTruncated(each.missed, 3)}` : ''
+      return drift !== null && `${each.member ?? each.url} ${drift}${missed}`
+    }),
+    survey.writeTest?.registry?.result === 'failed' && survey.writeTest.registry.detail,
+  ])
+  if (faults.length > 0) return ruleMatches(verdict, faults.join('; '), by)
 
   const hasNoSchemas = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
   const stillUnknown = {
@@ -392,20 +501,32 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
 /** Diagnoses the registry. Lost schemas are reported first, because a restart makes their loss worse. */
 export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisContext = {}): RuleResult => {
   const view = getRegistryView(survey)
-  if (view === null || findProvenDependencyProblem(survey) !== null) return diagnoseInstances(survey)
+  const dependency = findProvenDependencyProblem(survey)
+  if (view === null || (dependency !== null && dependency.shape === undefined)) return diagnoseInstances(survey)
+  const mixUp = findRegistryMixUp(survey)
+  if (mixUp !== null) return { ...ruleMatches('schema-registry', mixUp.because, view.leader.by), advice: mixUp.advice }
+
   const describe = (names: readonly string[], holder: string) =>
     `${view.topic} has lost ${plural(names.length, 'schema')} that ${holder}: ${joinTruncated(names, 3)}`
   const inMemory = listMemoryOnlySchemas(view)
   if (inMemory.length > 0)
     return {
       ...ruleMatches('schema-registry', describe(inMemory, 'the registry has only in its memory'), view.stored.by),
-      advice: advise`run ${kdr('schemas', 'export', 'FILE')}, then ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`,
+      advice: adviseExportAndRestore(),
     }
-  if (lostSchemas === undefined || lostSchemas.versions.length === 0) return diagnoseInstances(survey)
+  if (lostSchemas === undefined || lostSchemas.versions.length === 0)
+    // No instance can start on several partitions, so that comes before the instances that are down.
+    return dependency?.shape === 'partitions'
+      ? {
+          ...ruleMatches('schema-registry', dependency.because, survey.partitions.by),
+          advice: adviseExportAndRestore(),
+        }
+      : diagnoseInstances(survey)
 
   const { backup, versions } = lostSchemas
+  const because = `${describeUndecodableTopics(lostSchemas)}${describe(versions.map(describeSchemaVersion), `${backup} has`)}`
   return {
-    ...ruleMatches('schema-registry', describe(versions.map(describeSchemaVersion), `${backup} has`), view.stored.by),
+    ...ruleMatches('schema-registry', because, view.stored.by),
     advice: advise`${kdrNext('recover', 'schema-registry', '--backup', lostSchemas.backup)} restores them; do that before new schemas take their ids`,
   }
 }

@@ -9,6 +9,7 @@ import { describeSchemaVersion, type SchemaKey } from '../model/schema-registry.
 import { type Diagnosis, isKafkaFailing, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { plural } from '../units.ts'
 import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
+import { describeUndecodableTopics } from './schema-ids.ts'
 
 /** A reset: the cluster has a new id, none of its earlier topics has kept its id, or most of them have shrunk. */
 export interface ClusterReset {
@@ -49,6 +50,8 @@ interface TopicComparison {
 export interface LostSchemas {
   readonly backup: string
   readonly versions: readonly SchemaKey[]
+  /** The topics whose sampled records use these schemas. Omitted if kdr has seen none. */
+  readonly topics?: readonly string[]
 }
 
 export interface StoreEvidence {
@@ -109,8 +112,8 @@ export const adviseOnReset = (reset: ClusterReset): Message => {
     If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${accept}`
 }
 
-export const describeLostSchemas = ({ backup, versions }: LostSchemas): string =>
-  `the registry lacks ${plural(versions.length, 'schema')} that ${backup} has: ${joinTruncatedBy(versions, describeSchemaVersion, 3)}`
+export const describeLostSchemas = (lost: LostSchemas): string =>
+  `${describeUndecodableTopics(lost)}the registry lacks ${plural(lost.versions.length, 'schema')} that ${lost.backup} has: ${joinTruncatedBy(lost.versions, describeSchemaVersion, 3)}`
 
 /** Returns the arguments after `kdr` that restore these schemas. */
 export const toSchemaRestoreCommand = ({ backup }: LostSchemas) =>

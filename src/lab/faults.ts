@@ -2,6 +2,7 @@
 // docker/faults.ts does the same for containers, and inject-fault.ts combines the actions into faults.
 import { rmdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { openServiceProbe } from '../adapters/http/client.ts'
 import { openLocalShell } from '../adapters/log-dir/data-files.ts'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { planJoinFormat } from '../adapters/process/formatting.ts'
@@ -31,9 +32,12 @@ import {
 import { openDockerFaults } from './docker/faults.ts'
 import { isDockerLab } from './docker/lab-file.ts'
 import {
+  dialDirectly,
+  FAULT_TIMEOUT_MS,
   type FaultPlatform,
   LAB_STOP_GRACE_MS,
   nothingToBreakError,
+  pickLastRunning,
   requireRoleNodes,
   requireSupportedFault,
   toFaultCandidate,
@@ -142,6 +146,15 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     return nodes
   }
 
+  /** Asks the last running imitation of the Schema Registry to play a fault. */
+  const breakRegistry = (fault: 'hang' | 'kill-reader') => async (): Promise<readonly ProcessNode[]> => {
+    const node = await pickLastRunning(platform, 'schema-registry')
+    const probe = openServiceProbe({ dial: dialDirectly, ca: null, auth: null, timeout: FAULT_TIMEOUT_MS })
+    if ((await probe.send(`http://${node.listeners[0]}/lab/${fault}`, {}, signal)) !== 200)
+      throw nothingToBreakError(`${node.name} is not the registry of this kdr's labs`)
+    return [node]
+  }
+
   const platform: FaultPlatform<ProcessNode> = {
     cluster: state.cluster,
     signal,
@@ -174,7 +187,12 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     startRegistries: (nodes) => applyToAll(nodes, start),
     getKafkaAccess: () => ({ bootstrap: listPlainBrokerAddresses(state) }),
     // These faults need steps that are special to this platform.
-    own: { 'lose-everything': loseEverything, ...listProcessFaults(state, () => platform) },
+    own: {
+      'lose-everything': loseEverything,
+      'hang-registry': breakRegistry('hang'),
+      'kill-registry-reader': breakRegistry('kill-reader'),
+      ...listProcessFaults(state, () => platform),
+    },
     listDataDirs: listNodeDataDirs,
   }
   return platform

@@ -407,7 +407,12 @@ export interface ClusterNode {
   /** Set if its pod is ready, but must stay so for this long before the next pod is created (minReadySeconds). */
   readonly minReadyLeft?: Millis | undefined
   /** What a serving broker has logged as ERROR: the errors that it repeats now, and the last of all. */
-  readonly servingErrors?: { readonly repeated: readonly string[]; readonly last: string }
+  readonly servingErrors?: {
+    readonly repeated: readonly string[]
+    readonly last: string
+    /** The error with which one of its replica fetchers keeps failing. */
+    readonly fetcher?: string
+  }
 }
 
 /**

@@ -1,5 +1,7 @@
 // Schemas as a registry stores them, and the manifest that `kdr schemas export` writes. It has enough to give every
 // subject, version and id back to a registry, so that old records can still be decoded.
+
+import type { Instant } from '../units.ts'
 import type { Known } from './known.ts'
 
 export interface SchemaReference {
@@ -129,10 +131,16 @@ export interface RegistryInstance {
   /** The node at that address; null: the platform shows none. */
   readonly member: string | null
   /**
-   * Whether the instance has answered GET /subjects. It is false after a refused connection or an error of the
-   * registry, and unknown after a timeout or a refused login.
+   * Whether the instance has answered GET /subjects. It is false after a refused connection, an error of the
+   * registry or a hang, and unknown after another timeout or a refused login.
    */
   readonly reads: Known<boolean>
+  /** Set if the instance keeps accepting connections and answering nothing. Its memory may still have schemas. */
+  readonly hangs?: true
+  /** The changes in the topic that the instance has still not applied after some seconds. Omitted if there are none. */
+  readonly missed?: readonly string[]
+  /** Set if the instance answers, but is still no member of the registry's group after some seconds. */
+  readonly isOutsideGroup?: true
   /** Set if the instance answered that it has no subject. */
   readonly empty?: true
   /** Global mode: READWRITE, READONLY, IMPORT. */
@@ -161,11 +169,15 @@ export interface RegistryLeader {
   readonly url: string
   /** The leader answers at its advertised URL. */
   readonly answers: Known<boolean>
+  /** Set if it is none of the known instances, and keeps serving other schemas than the topic has. */
+  readonly isForeign?: true
 }
 
 /** The contents of `_schemas`, read record by record. */
 interface SchemasTopicContents extends Pick<SchemaSet, 'configs' | 'modes'> {
   readonly records: number
+  /** The time of offset 0. Omitted after its compaction, and for a registry that writes no NOOP record at its start. */
+  readonly firstWrittenAt?: Instant
   readonly keys: readonly SchemaKey[]
   /** Versions that were deleted permanently, by `toVersionKey`, until compaction removes their tombstones. */
   readonly removed?: readonly string[]

@@ -18,6 +18,7 @@ import type { OngoingReassignment, PartitionRow, PartitionTable } from './partit
 import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
 import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
+import type { WriteTest } from './write-test.ts'
 
 export interface LogDir {
   readonly path: string
@@ -198,6 +199,18 @@ interface RestoreSigns {
   readonly fenced: Known<{ readonly topics: readonly string[]; readonly groups: readonly string[] }>
 }
 
+/** One item of the metadata about which servers keep disagreeing. */
+export interface Disagreement {
+  /** Such as `topic orders` or `orders-3`. */
+  readonly item: string
+  /** The brokers that have `theirs`. A value is null if that side lacks the item. */
+  readonly brokers: readonly number[]
+  readonly theirs: string | null
+  /** The side with which they are compared. */
+  readonly reference: 'ZooKeeper' | 'the active controller' | `broker ${number}`
+  readonly expected: string | null
+}
+
 export interface UnfinishedCheck {
   /** What the check would have shown, such as `whether a broker flaps`. */
   readonly question: string
@@ -265,6 +278,10 @@ export interface Survey {
   /** The topics that an operator manages, or null if none does. Omitted on a platform without operators. */
   readonly declarations?: Known<DeclaredTopics | null>
   readonly canary: Known<CanaryResult>
+  /** Set only if `kdr recover` has just tested writes. No survey writes. */
+  readonly writeTest?: WriteTest
+  /** Omitted if the aspect `agreement` was not asked for, or kdr has found none. */
+  readonly disagreements?: readonly Disagreement[]
   /** The checks whose reads have failed, where an optional field cannot say so. Omitted if there are none. */
   readonly unfinishedChecks?: readonly UnfinishedCheck[]
   /** The features that the cluster offers. They are read if kdr has no platform, and whenever `contents` is read. */
@@ -360,6 +377,8 @@ export type SurveyAspect =
   | 'first-records'
   /** Needs `partitions` in the same survey. */
   | 'restore-signs'
+  /** Compares the metadata of each broker with that of the quorum and the other brokers. */
+  | 'agreement'
   | 'refusal'
   | 'throttles'
   | 'transactions'
@@ -414,6 +433,7 @@ export const DIAGNOSIS_ASPECTS: readonly SurveyAspect[] = [
   'quick-schemas',
   'declarations',
   'restore-signs',
+  'agreement',
 ]
 
 // The lookups return undefined for what kdr has not seen. That never proves that the broker or node is absent.

@@ -3,10 +3,12 @@
 import { findMemberlessGroups } from '../backup/memberless-groups.ts'
 import type { EventSink } from '../engine/events.ts'
 import type { Approver } from '../engine/interaction.ts'
+import { createReceipt } from '../engine/step.ts'
 import { KdrError } from '../errors.ts'
 import type { StoreEvidence } from '../judgement/store-evidence.ts'
 import { advise, kdr } from '../model/advice.ts'
 import type { Survey } from '../model/survey.ts'
+import type { WriteTest } from '../model/write-test.ts'
 import type { RunLock } from '../ports/run-store.ts'
 import type { MetricsReader } from '../ports/services.ts'
 import type { MemberlessGroupFinder } from '../scenarios/verify/application.ts'
@@ -17,6 +19,7 @@ import {
   type VerifyPartReport,
 } from '../scenarios/verify/report.ts'
 import { buildVerifyRunbook } from '../scenarios/verify/runbook.ts'
+import { buildWriteTestRunbook } from '../scenarios/verify/writes.ts'
 import { findStore } from './backups.ts'
 import type { OperationPorts } from './ports.ts'
 import type { KnownRuns } from './requests.ts'
@@ -99,4 +102,30 @@ export const verify = async ({ metrics, readRuns, ...choices }: VerifyRequest, p
     }
   })
   return { result, parts, compared }
+}
+
+/**
+ * Tests writes on the cluster that `survey` has just shown to be healthy. The run takes no survey of its own. Throws if
+ * it ends before the test has a result.
+ */
+export const verifyWrites = async (
+  { survey, readRuns }: Pick<VerifyRequest, 'readRuns'> & { readonly survey: Survey },
+  ports: OperationPorts,
+): Promise<WriteTest> => {
+  const receipt = createReceipt<WriteTest>()
+  const { why, exit, hint } = await performRun<object>(ports, {}, async (scope) => {
+    const world = scope.keep(await ports.openWorld('write'))
+    const lock = createReadOnlyLock(world.lock, readRuns, ports.localState.actor)
+    return {
+      world: { ...world, lock, observe: async () => survey },
+      session: await scope.openSession(world, { kind: 'verification' }),
+      runbook: buildWriteTestRunbook(receipt),
+      options: {},
+      need: null,
+      skipsBaseline: true,
+    }
+  })
+  ports.interrupt.signal.throwIfAborted()
+  if (receipt.value !== undefined) return receipt.value
+  throw new KdrError(why, { code: 'not-verified', exit, ...(hint !== null && { hint }) })
 }

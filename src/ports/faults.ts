@@ -113,6 +113,11 @@ const REGISTRY_TABLE = {
   'lose-schemas': [SEQUENCE, 'the topic with the schemas is deleted'],
   'schemas-leaderless': [SEQUENCE, 'the topic with the schemas has one replica, and its broker is killed'],
 } as const
+/** Faults inside a running Schema Registry. Only for labs of processes, and for the simulation. */
+const RUNNING_REGISTRY_TABLE = {
+  'hang-registry': [SEQUENCE, 'one Schema Registry accepts connections, and answers nothing'],
+  'kill-registry-reader': [SEQUENCE, 'one Schema Registry stops reading its topic, and still answers reads'],
+} as const
 const DATA_TABLE = {
   'delete-topic': [{ hits: 'data' }, 'a topic is deleted'],
   'recreate-topic': [{ hits: 'data' }, 'a topic is deleted, and a client creates it again with one partition'],
@@ -162,6 +167,7 @@ const FAULT_TABLE = {
   ...COMMON_TABLE,
   ...TOTAL_LOSS_TABLE,
   ...REGISTRY_TABLE,
+  ...RUNNING_REGISTRY_TABLE,
   ...DATA_TABLE,
   ...PARTITION_TABLE,
   ...DISK_TABLE,
@@ -178,6 +184,7 @@ const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown
   Object.keys(table) as Name[]
 export const COMMON_FAULTS = listFaultNames(COMMON_TABLE)
 export const REGISTRY_FAULTS = listFaultNames(REGISTRY_TABLE)
+export const RUNNING_REGISTRY_FAULTS = listFaultNames(RUNNING_REGISTRY_TABLE)
 export const DATA_FAULTS = listFaultNames(DATA_TABLE)
 export const PARTITION_FAULTS = listFaultNames(PARTITION_TABLE)
 export type PartitionFault = keyof typeof PARTITION_TABLE
@@ -219,7 +226,7 @@ const LAB_FAULTS = [
 ]
 
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
-  process: [...LAB_FAULTS, ...RUNNING_FAULTS, ...PAIR_FAULTS],
+  process: [...LAB_FAULTS, ...RUNNING_FAULTS, ...RUNNING_REGISTRY_FAULTS, ...PAIR_FAULTS],
   docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE), ...PAIR_FAULTS],
   kubernetes: [...LAB_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)), ...STATEFULSET_FAULTS],
 }

@@ -33,6 +33,16 @@ export interface PartialMetadata extends Omit<MetadataView, 'partitions' | 'comp
   readonly rows: readonly PartitionRow[]
 }
 
+/** The metadata in the memory of one broker. */
+export interface BrokerMetadata {
+  readonly brokers: readonly number[]
+  readonly topics: readonly {
+    readonly name: string
+    readonly id: string | null
+    readonly partitions: readonly Pick<PartitionRow, 'partition' | 'leader' | 'replicas' | 'isr'>[]
+  }[]
+}
+
 /**
  * The result of contacting one broker. `ready` means that it answered ApiVersions. `refused` means that nothing listens
  * there, or that the connection was reset. `silent` means that no answer came in time.
@@ -195,6 +205,11 @@ export interface KafkaReader {
    * `no-broker-answered`.
    */
   partialMetadata(topics: readonly string[], signal: AbortSignal): Promise<PartialMetadata>
+  /**
+   * Metadata from this very broker (`host:port`), of these topics or of all. Throws if it does not answer. Omitted
+   * where all brokers share one view.
+   */
+  brokerMetadata?(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<BrokerMetadata>
   /** Log directories of each broker, from DescribeLogDirs. */
   logDirs(brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
   /**

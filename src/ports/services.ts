@@ -234,3 +234,6 @@ export interface OwnStepExecutor {
   /** Stops the process group. Returns false if a part of it still runs. */
   stop(process: OwnStepProcess): Promise<boolean>
 }
+
+/** The `cause` of a timeout if the service had accepted the connection, and has sent nothing on it. */
+export const ACCEPTED_BUT_SILENT = 'the connection was accepted'

@@ -2,8 +2,10 @@
 import { createDiagnoser } from '../judgement/diagnosis/diagnose.ts'
 import type { DiagnosisContext } from '../judgement/diagnosis/rules.ts'
 import { buildDiagnosisTable } from '../judgement/diagnosis/table.ts'
+import { adviseExportFirst, mayHoldLastSchemas } from '../judgement/schema-registry.ts'
 import { addStoreFinding, judgeStoreEvidence, type StoreEvidence } from '../judgement/store-evidence.ts'
-import type { Diagnosis, Survey } from '../model/survey.ts'
+import { advise } from '../model/advice.ts'
+import { type Diagnosis, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { SCENARIOS } from './index.ts'
 
 const applyRules = createDiagnoser(buildDiagnosisTable(SCENARIOS))
@@ -13,9 +15,23 @@ interface ClusterContext extends DiagnosisContext {
   readonly store?: StoreEvidence | null
 }
 
-export const diagnoseCluster = (survey: Survey, { store = null, ...context }: ClusterContext = {}): Diagnosis => {
+const diagnoseWithEvidence = (survey: Survey, { store = null, ...context }: ClusterContext): Diagnosis => {
   if (store === null) return applyRules(survey, context)
   const finding = judgeStoreEvidence(store)
   const lostSchemas = finding.kind === 'lost-schemas' ? finding.lost : undefined
   return addStoreFinding(applyRules(survey, { ...context, lostSchemas }), finding)
 }
+
+/** A restore stops the registry, which erases the schemas that are newer than the backup. So their export comes first. */
+const putExportFirst = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
+  const { verdict, isStoreVerdict, storedData, next, because, instead } = diagnosis
+  const hasLostData = verdict === 'complete-loss' || (isStoreVerdict === true && storedData === 'missing')
+  if (!hasLostData || !mayHoldLastSchemas(survey)) return diagnosis
+  // Beside a next command, the screen does not show `instead`.
+  return next.length > 0 || instead === null
+    ? withDiagnosisReason(diagnosis, advise`${adviseExportFirst()}; ${because}`)
+    : { ...diagnosis, instead: advise`${adviseExportFirst()}. Then: ${instead}` }
+}
+
+export const diagnoseCluster = (survey: Survey, context: ClusterContext = {}): Diagnosis =>
+  putExportFirst(diagnoseWithEvidence(survey, context), survey)

@@ -4,6 +4,7 @@
 //
 // 1. Diagnose the cluster, and wait a little if it may settle by itself.
 // 2. Choose the recovery that the diagnosis advises. Stop if the cluster is healthy, or if a person has to act.
+//    A cluster that no run has verified must pass a write test first.
 // 3. Stop if that recovery has already been tried on the same state of the cluster.
 // 4. Run it. Stop if the operator has declined or interrupted it, or if an approval is missing.
 
@@ -21,6 +22,7 @@ import { type ClusterNode, wasKilled } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
 import { type Diagnosis, findBrokerNode, type Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
+import { FIRST_WRITE_TEST_ID } from '../model/write-test.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
 import { SCENARIOS } from './index.ts'
 
@@ -59,6 +61,8 @@ export interface RecoveryRequest {
 export interface RecoveryLoopDeps<State extends DiagnosedState> {
   diagnose(): Promise<State>
   run(request: RecoveryRequest, state: State): Promise<{ exit: ExitName; events: readonly RunEvent[] }>
+  /** Tests writes on a cluster that looks healthy, and returns its state with the result taken into account. */
+  testWrites?(state: State): Promise<State>
   /** Pauses before the next diagnosis, because the cluster may be about to settle. */
   wait(duration: Millis, state: State): Promise<void>
   /**
@@ -205,7 +209,8 @@ export const hasCompleted = (attempt: RecoveryAttempt): boolean => {
 }
 
 /** Tells whether the run has begun a change. The event `step.intent` is journalled right before each one. */
-const hasActed = ({ events }: RecoveryAttempt): boolean => events.some(({ type }) => type === 'step.intent')
+const hasActed = ({ events }: RecoveryAttempt): boolean =>
+  events.some((event) => event.type === 'step.intent' && event.step !== FIRST_WRITE_TEST_ID)
 
 /**
  * Returns a request to resume the last run if it has acted but not completed. Although the cluster has become healthy,
@@ -367,13 +372,25 @@ const decideHealthyEnd = ({ clientsNeedRepair }: DiagnosedState, attempts: reado
   return clientsNeedRepair === true && !hasRepaired ? 'by-hand' : 'healthy'
 }
 
+/** Diagnoses the cluster, and tests writes if the loop would otherwise end as healthy without a verification. */
+const diagnoseAndTest = async <State extends DiagnosedState>(
+  deps: RecoveryLoopDeps<State>,
+  attempts: readonly RecoveryAttempt[],
+): Promise<State> => {
+  const state = await diagnoseSettled(deps)
+  const endsHealthy =
+    chooseRecovery(state, deps.takeOver) === 'healthy' && decideHealthyEnd(state, attempts) === 'healthy'
+  const isLeftToRun = attempts.some((each) => hasCompleted(each) || hasActed(each))
+  return endsHealthy && !isLeftToRun && deps.testWrites ? deps.testWrites(state) : state
+}
+
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */
 export const recoverUntilHealthy = async <State extends DiagnosedState>(
   deps: RecoveryLoopDeps<State>,
 ): Promise<RecoveryLoopResult<State>> => {
   const attempts: RecoveryAttempt[] = []
   for (;;) {
-    const state = await (deps.isDryRun ? deps.diagnose() : diagnoseSettled(deps))
+    const state = await (deps.isDryRun ? deps.diagnose() : diagnoseAndTest(deps, attempts))
     const finish = (end: RecoveryEnd) => ({
       end,
       exit: decideExit(end, attempts),

@@ -199,6 +199,8 @@ export interface Scenario {
   readonly need: (options: RecoveryOptions) => PermissionScope
   /** Set if the scenario rebuilds the cluster. Its options then have `rebuild`, and `--gone` also names nodes. */
   readonly rebuilds?: true
+  /** See `Runbook.probesFirst`. */
+  readonly probesFirst?: true
   /** Set if the scenario recovers one topic or group from a store, without a platform. Its options have `data`. */
   readonly subject?: 'topic' | 'group'
   /** Aspects that its surveys need in addition to those of every survey. */
@@ -250,6 +252,7 @@ export const loadRunbook = async (
     symptoms,
     objectives,
     ...(aspects && { aspects }),
+    ...(scenario.probesFirst && { probesFirst: true }),
     ...(rebuildQuery && { rebuildQuery }),
     // The recovery of one topic needs to survey only that topic, and that of a group needs none.
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),

@@ -51,3 +51,7 @@ export const readDeniedPartitions = async (
   )
   return denied.known && denied.value.length > 0 ? { deniedPartitions: denied.value } : {}
 }
+
+/** Whether a leader has denied a partition only for a moment. */
+export const hadPassingDenial = ({ transactions, deniedPartitions }: Survey): boolean =>
+  !transactions.known && DENIAL_PATTERN.test(transactions.why) && deniedPartitions === undefined

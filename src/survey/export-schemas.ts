@@ -22,7 +22,7 @@ import {
 } from '../model/schemas/records.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
-import { readPartitionRecords, readSchemaVersions, readSubjectSettings } from './read-schemas.ts'
+import { readEveryPartition, readSchemaVersions, readSubjectSettings } from './read-schemas.ts'
 
 /**
  * Reads the schemas from the instance with the most versions, because another one may have restarted after a loss.
@@ -51,7 +51,11 @@ const readServedSchemas = async (
 }
 
 /** Encodes a record for the manifest. One that kdr has generated was never in the topic, and gets the offset -1. */
-const toRawRecord = ({ offset = -1n, key, value }: SchemaRecord & { readonly offset?: bigint }): RawSchemaRecord => ({
+export const toRawRecord = ({
+  offset = -1n,
+  key,
+  value,
+}: SchemaRecord & { readonly offset?: bigint }): RawSchemaRecord => ({
   offset: offset.toString(),
   key: key?.toString('base64') ?? null,
   value: value?.toString('base64') ?? null,
@@ -66,7 +70,7 @@ export const exportSchemas = async (
 ): Promise<SchemaManifest> => {
   const missing: string[] = []
   const served = await readServedSchemas(ports, view, missing, signal)
-  const stored = await readPartitionRecords(ports.kafka, view.topic, signal).catch(
+  const stored = await readEveryPartition(ports.kafka, view.topic, signal).catch(
     unlessAborted(signal, (error) => void missing.push(`records of ${view.topic}: ${errorMessage(error)}`)),
   )
 

@@ -3,15 +3,15 @@
 // The caller names the parts of the survey that it needs (`wants`). `signals` reads the logs of the nodes that do not
 // serve, `all-signals` also those of serving brokers, and `stalls` those of brokers whose replicas do not catch up. The
 // other nodes keep their signals from the previous survey (`base`).
-import { groupBy, omitUndefined } from '../collections.ts'
+import { compact, groupBy, omitUndefined } from '../collections.ts'
 import { hasDamageSignature } from '../model/damaged-files/table.ts'
 import { FAILURE_CAUSES, findFailureCause, OPEN_FILES_PATTERN } from '../model/failure-causes.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import { isKnownAs, isKnownTrue, type Known, mapKnown, valueOrSafeChoice } from '../model/known.ts'
+import { isKnownAs, isKnownTrue, type Known, listKnownValues, mapKnown, valueOrSafeChoice } from '../model/known.ts'
 import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
-import { type Instant, minutes, parseInstant, seconds } from '../units.ts'
+import { type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
 import { findFinalError, findRepeatedErrors, findServingErrors } from './logged-errors.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 import { HEADER_PATTERN, mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
@@ -243,12 +243,26 @@ const findRecentErrors = (lines: readonly string[], node: ClusterNode, now: Inst
 /** Nodes retry their requests to each other within seconds. An error between them that is older than this is over. */
 const RETRY_WINDOW_MS = seconds(10)
 
-const readServingErrors = (all: readonly string[], node: ClusterNode, now: Instant) =>
-  findServingErrors({
-    all,
-    recent: listRecentLines(all, node, now),
-    newest: listRecentLines(all, node, now, RETRY_WINDOW_MS),
-  })
+/** A fetcher keeps failing if it has failed in each of the last three periods of this length. */
+const FETCH_PERIOD_MS = seconds(3)
+
+/** Errors from before the latest start of a broker or a quorum node belong to the outage that this start has ended. */
+const computeErrorWindow = (nodes: readonly ClusterNode[], now: Instant): Millis => {
+  const servers = nodes.filter(({ roles }) =>
+    roles.some((role) => ['broker', 'controller', 'zookeeper'].includes(role)),
+  )
+  const ages = compact(listKnownValues(servers.map(({ startedAt }) => startedAt))).map((at) => now - at)
+  return Math.max(RETRY_WINDOW_MS, Math.min(REPEAT_WINDOW_MS, ...ages.map((age) => age - RETRY_WINDOW_MS)))
+}
+
+const readServingErrors = (all: readonly string[], node: ClusterNode, nodes: readonly ClusterNode[], now: Instant) => {
+  const listSince = (window: Millis) => listRecentLines(all, node, now, window)
+  const tails = [1, 2, 3].map((count) => listSince(count * FETCH_PERIOD_MS))
+  return findServingErrors(
+    { all, recent: listSince(computeErrorWindow(nodes, now)), newest: listSince(RETRY_WINDOW_MS) },
+    tails.map((lines, at) => lines.slice(0, lines.length - (tails[at - 1]?.length ?? 0))),
+  )
+}
 
 const QUORUM_UNREACHED_PATTERN =
   /Unable to send a heartbeat|Client session timed out|\[(?:RaftManager|(?:Node|Broker)ToController).{0,300}(?:could not be established|due to .{0,30}timeout)/
@@ -367,7 +381,7 @@ export const readLogSignals = async (
     const errors = (await isStalled(broker.id))
       ? findRecentErrors(currentLines, node, context.clock.now())
       : earlierErrors
-    const servingErrors = readServingErrors(currentLines, node, context.clock.now())
+    const servingErrors = readServingErrors(currentLines, node, nodes.value, context.clock.now())
     return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...omitUndefined({ servingErrors }) }
   }
 

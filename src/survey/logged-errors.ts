@@ -1,7 +1,7 @@
 // Finds errors in a log for which kdr has no specific pattern, so that it can at least quote them. These are the errors
 // that a running broker repeats, and the one at the end of a dead node's log. Secrets have already been removed from
 // the lines.
-import { groupBy } from '../collections.ts'
+import { groupBy, omitUndefined } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import type { ClusterNode, RepeatedError } from '../model/node.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
@@ -17,6 +17,8 @@ const LEADER_PATTERN = /^(?:\[[\w-]+\] )?\[ReplicaFetcher replicaId=\d+, leaderI
 /** The parts of a broker that talk to other brokers or to the quorum. */
 const CLUSTER_COMPONENT_PATTERN =
   /^(?:\[[\w-]+\] )?\[(?:ReplicaFetcher|BrokerLifecycleManager|RaftManager|(?:Node|Broker)ToController|ZooKeeperClient)/
+/** ZooKeeper's own client names no component, only its logger. */
+const ZOOKEEPER_CLIENT_PATTERN = /\(org\.apache\.zookeeper\.|^Unable to resolve address/
 /** These parts log some failures as INFO, such as a registration that the controller refuses. */
 const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
 /** Producers cause this error on every write while replicas are missing. It would hide the reason why they are. */
@@ -106,22 +108,39 @@ const listRepeated = (entries: readonly ErrorEntry[]): readonly RepeatedError[] 
 export const findRepeatedErrors = (lines: readonly string[]): readonly RepeatedError[] =>
   listRepeated(listErrorEntries(lines))
 
+/** A fetcher gets these answers whenever a topic is created or deleted. */
+const TOPIC_CHANGE_PATTERN = /UNKNOWN_TOPIC|UnknownTopic|INCONSISTENT_TOPIC_ID/
+
+/** Returns the error that one fetcher has logged in each of these periods. A fetcher retries every second. */
+const findFailingFetcher = (periods: readonly (readonly string[])[]): string | undefined => {
+  const [first = [], ...others] = periods.map((lines) =>
+    listErrorEntries(lines)
+      .filter((entry) => findLeader(entry) !== null)
+      .map(quoteEntry),
+  )
+  return first.find((text) => !TOPIC_CHANGE_PATTERN.test(text) && others.every((texts) => texts.includes(text)))
+}
+
+const isBetweenNodes = ({ message }: ErrorEntry): boolean =>
+  CLUSTER_COMPONENT_PATTERN.test(message) || ZOOKEEPER_CLIENT_PATTERN.test(message)
+
 /**
  * Finds the errors of a broker that serves. Warnings do not count, because a healthy broker logs many. An error between
- * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind.
+ * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind. `periods` are
+ * the lines of the last seconds, in which a fetcher's warnings count too.
  */
 export const findServingErrors = (
   lines: Readonly<Record<'all' | 'recent' | 'newest', readonly string[]>>,
+  periods: readonly (readonly string[])[] = [],
 ): ClusterNode['servingErrors'] => {
   const listSevere = (some: readonly string[]) => listErrorEntries(some).filter(({ isSevere }) => isSevere)
-  const last = listSevere(lines.all).at(-1)
+  const fetcher = findFailingFetcher(periods)
+  const [last = fetcher] = listSevere(lines.all).slice(-1).map(quoteEntry)
   if (last === undefined) return undefined
 
   const ongoing = new Set(listSevere(lines.newest).map(toErrorKey))
-  const current = listSevere(lines.recent).filter(
-    (entry) => !CLUSTER_COMPONENT_PATTERN.test(entry.message) || ongoing.has(toErrorKey(entry)),
-  )
-  return { repeated: listRepeated(current).map(({ text }) => text), last: quoteEntry(last) }
+  const current = listSevere(lines.recent).filter((entry) => !isBetweenNodes(entry) || ongoing.has(toErrorKey(entry)))
+  return { repeated: listRepeated(current).map(({ text }) => text), last, ...omitUndefined({ fetcher }) }
 }
 
 /** How many of the last lines can say why a process ended. */

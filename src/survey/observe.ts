@@ -13,6 +13,7 @@ import { suppressUnhandledRejection } from '../ports/async.ts'
 import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
 import type { RebuildReader } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
+import { readDisagreements } from './broker-agreement.ts'
 import { readRunningClients } from './clients.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
 import { findCutOffBrokers } from './cut-off-brokers.ts'
@@ -194,12 +195,13 @@ const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings
  * Returns the function through which every survey is taken. If that function gets a `base`, it reads only `aspects`
  * again and copies everything else. Values that were never read are unknown. It throws only if `signal` is aborted.
  *
- * A survey may exceed its deadline in four cases: the cluster is large, Metadata is slow but the brokers answer pings,
- * Metadata has come late, or all schemas are to be read.
+ * A survey may exceed its deadline in five cases: the cluster is large, Metadata is slow but the brokers answer pings,
+ * Metadata has come late, all schemas are to be read, or a hang or a disagreement of servers has to be confirmed.
  */
 export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) => {
   const nextBudget = createBudgetFactory(ports.clock, settings)
   const nodeAnswers: SurveyContext['nodeAnswers'] = new Map()
+  const hungUrls = new Set<string>()
   return async (
     aspects: readonly SurveyAspect[],
     base: Survey | null,
@@ -223,6 +225,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       base,
       topics,
       nodeAnswers,
+      hungUrls,
       unfinishedChecks: [],
       ...budget,
     }
@@ -247,7 +250,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const [brokers, partitions] = await readBrokersAndPartitions(context, discovered)
     const isStalled = async (id: number) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
-    const [nodes, coordination, checkedBrokers, details, registry] = await Promise.all([
+    const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
       readLogSignals(context, discovered.members, brokers, isStalled),
       checkControllerActs(context, discovered, brokers).then((each) =>
         checkControllersLead(context, discovered.members, each),
@@ -257,6 +260,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ),
       pendingDetails,
       pendingRegistry,
+      readDisagreements(context, discovered, brokers),
     ])
 
     return {
@@ -271,6 +275,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...omitUndefined({ capabilities: discovered.capabilities }),
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
+      ...disagreements,
       ...(await denied),
       ...(await restoreSigns),
       ...(await refusal),

@@ -83,7 +83,7 @@ export const readFullMetadata = async (context: SurveyContext): Promise<Known<Me
   return result
 }
 
-const listUnhealthyTopics = (table: PartitionTable): readonly string[] => {
+export const listUnhealthyTopics = (table: PartitionTable): readonly string[] => {
   const names = new Set<string>()
   for (const row of table.rows()) if (row.leader < 0 || isUnderReplicated(row)) names.add(row.topic)
   return [...names]

@@ -114,11 +114,16 @@ export const readPartitionExtents = async (
 export const TOPIC_DENIED_CODE = 'kafka-topic-authorization-failed'
 
 /**
- * Reads every record of a topic's only partition. Throws if the leader does not answer, or with `TOPIC_DENIED_CODE`.
+ * Reads every record of one partition. Throws if the leader does not answer, or with `TOPIC_DENIED_CODE`.
  */
-export const readPartitionRecords = async (kafka: PartitionFetcher, topic: string, signal: AbortSignal) => {
+export const readPartitionRecords = async (
+  kafka: PartitionFetcher,
+  topic: string,
+  signal: AbortSignal,
+  partition = 0,
+) => {
   const pages: KafkaRecord[][] = []
-  for (const { at, start, end } of await readPartitionExtents(kafka, [{ topic, partition: 0 }], signal))
+  for (const { at, start, end } of await readPartitionExtents(kafka, [{ topic, partition }], signal))
     for (let next = start; next < end; ) {
       const page = await kafka.fetch(at, next, FETCH_LIMITS, signal)
       if (page.next <= next) throw new Error(`${formatPartition(at)} ends at ${next}, before its high watermark ${end}`)
@@ -126,6 +131,16 @@ export const readPartitionRecords = async (kafka: PartitionFetcher, topic: strin
       next = page.next
     }
   return pages.flat()
+}
+
+/** Also reads the partitions that the registry's topic should not have. Their records are merged by time. */
+export const readEveryPartition = async (kafka: ReadWorld['kafka'], topic: string, signal: AbortSignal) => {
+  const first = await readPartitionRecords(kafka, topic, signal)
+  const surplus = (await kafka.partialMetadata([topic], signal)).rows.filter(({ partition }) => partition > 0)
+  const others = (
+    await mapConcurrently(surplus, 4, ({ partition }) => readPartitionRecords(kafka, topic, signal, partition))
+  ).flat()
+  return others.length === 0 ? first : [...first, ...others].sort((a, b) => a.timestamp - b.timestamp)
 }
 
 /** Like `readPartitionRecords`, but returns no records if the topic does not exist. */

@@ -101,13 +101,25 @@ const readOpenProducers = async (
   kafka: KafkaReader,
   partitions: readonly TopicPartition[],
   signal: AbortSignal,
-): Promise<readonly OpenProducer[]> =>
-  (await kafka.producers(partitions, signal)).flatMap(({ producers, ...at }) => {
+): Promise<readonly OpenProducer[]> => {
+  const answers = await kafka.producers(partitions, signal)
+  // A topic that was deleted a moment ago has no open transaction.
+  const deleted = new Set(
+    answers.flatMap(({ topic, producers }) =>
+      !producers.known && producers.why.includes('UNKNOWN_TOPIC') ? [topic] : [],
+    ),
+  )
+  if (deleted.size > 0)
+    for (const { topic } of (await kafka.partialMetadata([...deleted], signal)).rows) deleted.delete(topic)
+
+  return answers.flatMap(({ producers, ...at }) => {
+    if (deleted.has(at.topic)) return []
     if (!producers.known) throw new UnreadPartError(formatPartition(at), producers)
     return producers.value.flatMap((producer) =>
       producer.openSince === null ? [] : [{ ...at, ...producer, openSince: producer.openSince }],
     )
   })
+}
 
 /**
  * Finds the partitions that may have an open transaction, which keeps the last stable offset below the high watermark.

@@ -172,6 +172,8 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly topics?: readonly string[] | null
   /** What single nodes have said of their defaults, and when. All surveys of one taker share it. */
   readonly nodeAnswers?: Map<string, { readonly at: Millis; readonly value: string | undefined }>
+  /** The URLs of the registry that hung at their last request. All surveys of one taker share it. */
+  readonly hungUrls?: Set<string>
   /** Filled by `noteIfUnread`. */
   readonly unfinishedChecks: UnfinishedCheck[]
 }

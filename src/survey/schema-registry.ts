@@ -1,11 +1,11 @@
 // Reads the state of the Schema Registry. kdr asks each instance, and finds the leader through the registry's Kafka
-// group. If an instance does not answer in time, its state is unknown. If it refuses the connection or answers with an
-// error, it is known to fail. `held` are the schemas in an instance's memory, and `stored` those in the topic.
-import { parseJsonObject, pick } from '../collections.ts'
+// group. An instance is known to fail if it refuses the connection, answers with an error, or hangs. After any other
+// timeout, its state is unknown. `held` are the schemas in an instance's memory, and `stored` those in the topic.
+import { omitUndefined, parseJsonObject, pick } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { formatHostPort, isSameAddress, urlToHostPort } from '../model/connection.ts'
 import type { GroupDescription } from '../model/contents.ts'
-import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown, unknownAfter } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import {
   DEFAULT_REGISTRY_TOPIC_AND_GROUP,
@@ -15,7 +15,8 @@ import {
   type RegistryView,
   type SchemaKey,
 } from '../model/schema-registry.ts'
-import { replaySchemaRecords, toSchemaKey } from '../model/schemas/records.ts'
+import { parseSchemaRecord, replaySchemaRecords, toSchemaKey } from '../model/schemas/records.ts'
+import { ACCEPTED_BUT_SILENT } from '../ports/services.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, minutes } from '../units.ts'
 import {
@@ -25,7 +26,14 @@ import {
   readSubjectSettings,
   TOPIC_DENIED_CODE,
 } from './read-schemas.ts'
-import { type RegistrySurveySettings, type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
+import { type RegistryReading, readComparedRegistry } from './registry-agreement.ts'
+import {
+  type RegistrySurveySettings,
+  type RequestScope,
+  readKnown,
+  type SurveyContext,
+  unknownNotAsked,
+} from './requests.ts'
 import { listSeenNodes } from './seen-nodes.ts'
 
 export const DEFAULT_REGISTRY_SURVEY_SETTINGS: RegistrySurveySettings = {
@@ -33,7 +41,7 @@ export const DEFAULT_REGISTRY_SURVEY_SETTINGS: RegistrySurveySettings = {
   ...DEFAULT_REGISTRY_TOPIC_AND_GROUP,
 }
 
-interface RegistrySurveyContext extends RequestScope {
+interface RegistrySurveyContext extends RequestScope, Pick<SurveyContext, 'hungUrls'> {
   readonly ports: Pick<ReadPorts, 'registry' | 'kafka'>
   readonly settings: RegistrySurveySettings
   /** Time for one request to one instance. */
@@ -75,26 +83,46 @@ const listEndpoints = (
 /** Errors that prove a failing instance. 502 to 504 may come from a gateway in front of it, so they prove nothing. */
 const INSTANCE_FAILURE_PATTERN = /^registry-(unreachable|500|501|5\d{4})$/
 
-type InstanceHealth = Pick<RegistryInstance, 'reads' | 'empty'>
+type InstanceHealth = Pick<RegistryInstance, 'reads' | 'empty' | 'hangs'>
 
-/** Asks an instance for its subjects. `reads` says whether it answers, and `empty` that it has no subject. */
-const checkInstance = async (context: RegistrySurveyContext, url: string): Promise<InstanceHealth> => {
-  const result = await readKnown(
-    context,
-    context.timeout,
-    `GET /subjects of ${url}`,
-    async (signal): Promise<InstanceHealth> => {
-      try {
-        const subjects = await context.ports.registry.subjects(url, { deleted: false }, signal)
-        return { reads: known(true, url), ...(subjects.length === 0 ? { empty: true } : {}) }
-      } catch (error) {
-        if (error instanceof KdrError && INSTANCE_FAILURE_PATTERN.test(error.code))
-          return { reads: known(false, errorMessage(error)) }
-        throw error
-      }
-    },
-  )
+/** Sends one request. `hangs` says only that this request was accepted, and got no answer. */
+const askInstance = async (
+  context: RegistrySurveyContext,
+  by: string,
+  ask: (signal: AbortSignal) => Promise<InstanceHealth>,
+): Promise<InstanceHealth> => {
+  const result = await readKnown(context, context.timeout, by, async (signal): Promise<InstanceHealth> => {
+    try {
+      return await ask(signal)
+    } catch (error) {
+      if (error instanceof KdrError && INSTANCE_FAILURE_PATTERN.test(error.code))
+        return { reads: known(false, errorMessage(error)) }
+      if (error instanceof KdrError && error.cause === ACCEPTED_BUT_SILENT)
+        return { reads: unknownAfter(error, by), hangs: true }
+      throw error
+    }
+  })
   return result.known ? result.value : { reads: result }
+}
+
+/**
+ * Asks an instance for its subjects. Listing them may just be slow, so a hang needs a second connection on which a
+ * trivial request gets no answer either.
+ */
+const checkInstance = async (context: RegistrySurveyContext, url: string): Promise<InstanceHealth> => {
+  const { ports, hungUrls } = context
+  const { hangs, ...health } = await askInstance(context, `GET /subjects of ${url}`, async (signal) => {
+    const subjects = await ports.registry.subjects(url, { deleted: false }, signal)
+    return { reads: known(true, url), ...(subjects.length === 0 ? { empty: true } : {}) }
+  })
+  const askAgain = () =>
+    askInstance(context, url, (signal) => ports.registry.mode(url, null, signal).then(() => health))
+  if (hangs && (hungUrls?.has(url) || (await askAgain()).hangs)) {
+    hungUrls?.add(url)
+    return { reads: known(false, health.reads.by), hangs }
+  }
+  hungUrls?.delete(url)
+  return health
 }
 
 /** Reads the schemas of an instance, but only if it answers. Otherwise that would cause another timeout. */
@@ -214,7 +242,9 @@ const readSchemasTopicContents = async (
     try {
       const records = await readPartitionRecords(kafka, topic, signal)
       const { versions, ...rest } = replaySchemaRecords(records)
-      return { records: records.length, keys: versions.map(toSchemaKey), ...rest }
+      const marksStarts = records.some((record) => parseSchemaRecord(record).type === 'NOOP')
+      const firstWrittenAt = marksStarts && records[0]?.offset === 0n ? records[0].timestamp : undefined
+      return { records: records.length, keys: versions.map(toSchemaKey), ...rest, ...omitUndefined({ firstWrittenAt }) }
     } catch (error) {
       // If kdr may not read the topic, the schemas of an instance stand in for it, marked with `isDenied`.
       if (!hasCode(error, TOPIC_DENIED_CODE) || serving?.held.known !== true) throw error
@@ -276,6 +306,41 @@ const buildStandaloneView = (
   return { topic, group, instances, identities: known([], by), leader: known(leader, by), stored, standalone: true }
 }
 
+const readRegistryOnce = async (
+  context: RegistrySurveyContext,
+  endpoints: readonly RegistryEndpoint[],
+): Promise<RegistryReading> => {
+  const { topic, group } = context.settings
+  const pendingInstances = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
+  const pendingGroup = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
+    parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
+  )
+  const [instances, stored, groupState] = await Promise.all([
+    pendingInstances,
+    readSchemasTopicContents(context, pendingInstances),
+    pendingGroup,
+  ])
+  const leader = groupState.known ? await checkLeader(context, groupState.value.leader, endpoints, instances) : null
+  const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
+  const isUnmatched = (endpoint: RegistryEndpoint) =>
+    groupState.known && !groupState.value.identities.some(({ url }) => matchesUrl(endpoint, url))
+  const isOtherLeader = leader !== null && !endpoints.some((endpoint) => matchesUrl(endpoint, leader.url))
+
+  return {
+    view: {
+      topic,
+      group,
+      instances,
+      identities: mapKnown(groupState, ({ identities }) => identities),
+      leader: mapKnown(groupState, () => leader),
+      stored,
+      ...(context.schemasTimeout !== null && !isCompared && { isUncompared: true as const }),
+    },
+    unmatched: endpoints.filter(isUnmatched).map(({ url }) => url),
+    heldByOtherLeader: isOtherLeader ? await readInstanceSchemas(context, leader.url, leader.answers) : null,
+  }
+}
+
 /**
  * Reads the registry. The value is null if none is expected, because neither the configuration nor the platform has
  * one.
@@ -285,37 +350,14 @@ export const readRegistryView = async (
   nodes: Known<readonly ClusterNode[]>,
 ): Promise<Known<RegistryView | null>> => {
   const context = applyNodeSettings(givenContext, nodes)
-  const { topic, group } = context.settings
   const endpoints = listEndpoints(context, nodes)
   if (endpoints.length === 0) return nodes.known ? known(null, nodes.by) : unknown(nodes.why, nodes.by)
 
-  const pendingInstances = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
-  if (endpoints.every(({ url }) => APICURIO_PATH_PATTERN.test(url)))
-    return known(buildStandaloneView(context.settings, await pendingInstances), 'Schema Registry')
-
-  const pendingGroup = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
-    parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
-  )
-  const [instances, stored, groupState] = await Promise.all([
-    pendingInstances,
-    readSchemasTopicContents(context, pendingInstances),
-    pendingGroup,
-  ])
-  const leader = groupState.known
-    ? known(await checkLeader(context, groupState.value.leader, endpoints, instances), groupState.by)
-    : groupState
-  const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
-
-  return known(
-    {
-      topic,
-      group,
-      instances,
-      identities: mapKnown(groupState, ({ identities }) => identities),
-      leader,
-      stored,
-      ...(context.schemasTimeout !== null && !isCompared && { isUncompared: true as const }),
-    },
-    'Schema Registry',
-  )
+  const by = 'Schema Registry'
+  if (endpoints.every(({ url }) => APICURIO_PATH_PATTERN.test(url))) {
+    const instances = await Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
+    return known(buildStandaloneView(context.settings, instances), by)
+  }
+  const read = () => readRegistryOnce(context, endpoints)
+  return known(context.schemasTimeout === null ? (await read()).view : await readComparedRegistry(context, read), by)
 }

@@ -112,14 +112,14 @@ export const expectDiagnosis = async (lab: TestLab, first: string, ...later: rea
     next: expect.arrayContaining(['recover', first]),
   })
 
-/** Returns the keys of the run's actions. */
+/** Returns the keys of the run's actions, without its write tests. */
 export const expectRegistryRecovery = async (
   lab: RegistryTestLab,
   ...flags: readonly string[]
 ): Promise<readonly string[]> => {
   const events = await expectRecovery(lab, 'schema-registry', ...flags)
   await expectAllVersions(lab)
-  return listIntentKeys(events)
+  return listIntentKeys(events).filter((key) => !/^test-(instance-)?writes/.test(key))
 }
 
 /**

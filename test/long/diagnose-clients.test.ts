@@ -258,5 +258,15 @@ describe('diagnosis of client problems on one new broker with ACLs', () => {
     ])
     expect(diagnosis.verdict).toBe('healthy')
     expect(diagnosis.notSeen).toContainEqual(expect.stringMatching(/1 of 1 consumer group: kdr may not DESCRIBE/))
+
+    const recovery = await node.sandbox.kdr([
+      'recover',
+      '--bootstrap',
+      node.address('SASLPLAIN'),
+      '--command-config',
+      login,
+      ...TIMEOUT,
+    ])
+    expect(flattenOutput(expectExit(recovery, 0))).toContain('writes were not tested')
   })
 })

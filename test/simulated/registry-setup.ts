@@ -1,4 +1,6 @@
 // A simulated cluster with two registries that hold the sample schemas.
+
+import { listSimRegistries, refreshRegistryCache } from '../../src/adapters/simulated/registry.ts'
 import { serializeSchemaManifest } from '../../src/backup/format/schema-manifest.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import type { SchemaManifestFile } from '../../src/steps/registry/assess.ts'
@@ -42,4 +44,13 @@ export const exportManifestFile = async (
 export const readServedVersions = async (simulation: Simulation, url: string): Promise<readonly string[]> => {
   const versions = await readSchemaVersions(simulation.ports.registry, url, NO_ABORT)
   return formatSchemaVersions(versions)
+}
+
+/** Deletes `_schemas` under the running instances, and creates it again with these partitions and the policy delete. */
+export const recreateSimSchemasTopic = async (simulation: Simulation, partitions: number): Promise<void> => {
+  // A simulated instance reads its topic only when it is asked.
+  for (const node of listSimRegistries(simulation.state)) refreshRegistryCache(simulation.state, node)
+  const { restore } = simulation.write
+  await restore.deleteTopics(['_schemas'], NO_ABORT)
+  await restore.createTopics([{ name: '_schemas', partitions, replicationFactor: 3, configs: {} }], NO_ABORT)
 }

@@ -19,6 +19,8 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   fullDiskUsage: { aspects: ['full-disk-usage'], isKept: false },
   declarations: { aspects: ['declarations'], isKept: true },
   deniedPartitions: { aspects: ['transactions'], isKept: false },
+  disagreements: { aspects: ['agreement'], isKept: false },
+  writeTest: null,
   capabilities: null,
   isAnonymous: null,
   pair: null,

@@ -1,7 +1,7 @@
 // Incidents whose cause a test can remove in the middle of a run, each with the steps that it leads to.
 
 import { getSimNode, type SimCluster } from '../../src/adapters/simulated/cluster.ts'
-import { reconcileCluster } from '../../src/adapters/simulated/controller.ts'
+import { deleteSimTopic, reconcileCluster } from '../../src/adapters/simulated/controller.ts'
 import type { SimFileDamage } from '../../src/adapters/simulated/disks.ts'
 import { damageSimFiles, fillSimDisk, setDamagedFiles } from '../../src/adapters/simulated/disks.ts'
 import {
@@ -10,6 +10,7 @@ import {
   renewSimSession,
   updateStatefulSet,
 } from '../../src/adapters/simulated/lifecycle.ts'
+import { createSimSchemasTopic, listSimRegistries } from '../../src/adapters/simulated/registry.ts'
 import type { SimNode } from '../../src/adapters/simulated/state.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { known } from '../../src/model/known.ts'
@@ -25,7 +26,7 @@ import { composeRebuild, openBackedUpCluster } from './complete-loss-setup.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun, openSimulation } from './harness.ts'
 import { withoutPods } from './operator.ts'
-import { exportManifestFile, openWithSchemas } from './registry-setup.ts'
+import { exportManifestFile, openWithSchemas, recreateSimSchemasTopic } from './registry-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 import { copyZooKeeperData } from './zookeeper-copies.ts'
 
@@ -254,6 +255,28 @@ const openLostSchemas = async (raw: boolean): Promise<CurableIncident> => {
   return toIncident(simulation, { scenario: registryRunbook, schemas: file }, () => reviveNodes(simulation))
 }
 
+const restartRegistries = (simulation: Simulation): void => {
+  for (const node of listSimRegistries(simulation.state)) killSimNode(simulation.state, node)
+  reviveNodes(simulation)
+}
+
+const openUnwritableRegistry = async (): Promise<CurableIncident> => {
+  const simulation = await openWithSchemas()
+  await simulation.faults.inject('kill-registry-reader', {}, NO_ABORT)
+  return toIncident(simulation, { scenario: registryRunbook }, () => restartRegistries(simulation))
+}
+
+const openSplitSchemasTopic = async (): Promise<CurableIncident> => {
+  const simulation = await openWithSchemas()
+  const { file } = await exportManifestFile(simulation)
+  await recreateSimSchemasTopic(simulation, 3)
+  return toIncident(simulation, { scenario: registryRunbook, schemas: file }, () => {
+    deleteSimTopic(simulation.state, '_schemas')
+    createSimSchemasTopic(simulation.state)
+    restartRegistries(simulation)
+  })
+}
+
 /** No node has its disk, and the operator has given all of them up. */
 const openUnreachableDisks = async (): Promise<CurableIncident> => {
   const loss = await openBackedUpCluster()
@@ -428,6 +451,16 @@ export const VANISHING_CAUSES: readonly VanishingCause[] = [
     open: withRevivedNodes('stop-registry', { scenario: registryRunbook }, { registries: 2 }),
   },
   { name: 'the registries start after a replay', steps: ['start-registry'], open: () => openLostSchemas(true) },
+  {
+    name: 'a colleague restarts a registry that takes no write',
+    steps: ['restart-unwritable'],
+    open: openUnwritableRegistry,
+  },
+  {
+    name: 'a colleague replaces the topic of the registry',
+    steps: ['replace-schemas-topic'],
+    open: openSplitSchemasTopic,
+  },
   { name: 'the registries start before an import', steps: ['restart-for-import'], open: () => openLostSchemas(false) },
   {
     name: 'the disks of a lost cluster come back',

@@ -7,7 +7,7 @@ import { connect } from 'node:net'
 import { ClusterClient } from '../../../src/adapters/kafka/connection/cluster.ts'
 import type { LinkSettings } from '../../../src/adapters/kafka/connection/link.ts'
 import { errorMessage } from '../../../src/errors.ts'
-import { buildApiRoutes } from './api.ts'
+import { type ApiRoute, buildApiRoutes } from './api.ts'
 import { RegistryElection } from './election.ts'
 import { LabRegistry } from './registry.ts'
 import { createRegistryServer, type RegistryLeadership } from './server.ts'
@@ -92,8 +92,27 @@ const startRegistry = async (settings: LabRegistrySettings, stop: AbortControlle
     const { clusterId } = (await cluster.metadata([], signal)).answer
     return { scope: { path: [], clusters: { 'kafka-cluster': clusterId, 'schema-registry-cluster': settings.group } } }
   }
-  const server = createRegistryServer(
-    [...buildApiRoutes(store, registry), { method: 'GET', path: '/v1/metadata/id', handle: describeScope }],
+  // The faults of drills. Each lasts until the process ends.
+  const faults = {
+    hang: () => void server.removeAllListeners('request'),
+    'kill-reader': () => topic.killReader('a drill has asked for it'),
+  }
+  const faultRoutes = Object.entries(faults).map(
+    ([name, play]): ApiRoute => ({
+      method: 'POST',
+      path: `/lab/${name}`,
+      handle: () => {
+        play()
+        return {}
+      },
+    }),
+  )
+  const server: Server = createRegistryServer(
+    [
+      ...buildApiRoutes(store, registry),
+      ...faultRoutes,
+      { method: 'GET', path: '/v1/metadata/id', handle: describeScope },
+    ],
     createLeadership(settings, topic, () => leader, signal),
     log,
   )

@@ -7,7 +7,7 @@ import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from '../../
 import { DescribeConfigs } from '../../../src/adapters/kafka/messages/configs.ts'
 import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
-import { errorMessage, hasCode, KdrError } from '../../../src/errors.ts'
+import { errorMessage, hasCode, isAuthorizationError, KdrError } from '../../../src/errors.ts'
 import { retry } from '../../../src/ports/retry.ts'
 import { MIB, type Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings } from './settings.ts'
@@ -85,6 +85,7 @@ export class SchemasTopicClient {
   readonly #leaders: RecordLeaderCache
   /** The next offset to read. */
   #nextOffset = 0n
+  #isReaderDead = false
   /** Offset of this registry's last write; null: another instance may have written since. */
   #lastWriteOffset: bigint | null = null
   #waiting: { readonly offset: bigint; readonly resolve: () => void }[] = []
@@ -112,16 +113,22 @@ export class SchemasTopicClient {
     })
   }
 
-  /** Applies every record in order until the signal aborts. After any error, it tries again. */
+  /** Applies every record in order until the signal aborts. It tries again after any error but a refused permission. */
   follow(signal: AbortSignal): void {
     this.#read(signal).catch((error) =>
       this.#dependencies.log(`ERROR Reading ${this.#partition.topic} has ended: ${errorMessage(error)}`),
     )
   }
 
+  /** Ends the reading for good, as an exception ends Confluent's reader thread. Reads still work, and writes fail. */
+  killReader(why: string): void {
+    this.#isReaderDead = true
+    this.#dependencies.log(`ERROR KafkaStoreReader thread has died: ${why}`)
+  }
+
   async #read(signal: AbortSignal): Promise<void> {
     let lastMessage = ''
-    while (!signal.aborted) {
+    while (!signal.aborted && !this.#isReaderDead) {
       try {
         const { records, next } = await fetchCommittedRecords(
           this.#dependencies.cluster,
@@ -131,6 +138,7 @@ export class SchemasTopicClient {
           FETCH_LIMITS,
           signal,
         )
+        if (this.#isReaderDead) return
         for (const record of records) this.#apply(record)
         this.#nextOffset = next
         for (const each of this.#waiting.filter(({ offset }) => offset < next)) each.resolve()
@@ -139,6 +147,7 @@ export class SchemasTopicClient {
       } catch (error) {
         if (signal.aborted) return
         const message = errorMessage(error)
+        if (isAuthorizationError(error)) return this.killReader(message)
         if (message !== lastMessage) this.#dependencies.log(`WARN Reading ${this.#partition.topic}: ${message}`)
         lastMessage = message
         if (hasCode(error, 'kafka-offset-out-of-range')) await this.#resetOffset(signal)
@@ -175,6 +184,7 @@ export class SchemasTopicClient {
 
   /** Writes with acks=all and waits until the record is read back, within `limit`. Throws `store-timeout`. */
   async put(entry: StoreEntry, limit: Millis, signal: AbortSignal): Promise<void> {
+    if (this.#isReaderDead) throw new Error('the reader thread has died')
     const deadline = performance.now() + limit
     this.#lastWriteOffset = null
     const base = await this.#produce(entry, limit, signal)

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { errorCode, errorMessage, KdrError } from '../../errors.ts'
 import { encodeBasicLogin } from '../../model/secret-forms.ts'
-import type { ServiceProbe } from '../../ports/services.ts'
+import { ACCEPTED_BUT_SILENT, type ServiceProbe } from '../../ports/services.ts'
 import { formatDuration, MIB, type Millis } from '../../units.ts'
 import { adviseOnTls, connectTls, explainTlsError, type TlsSettingNames } from '../system/tls.ts'
 
@@ -52,9 +52,9 @@ const MAX_RESPONSE_BYTES = 64 * MIB
 const getPort = ({ port, protocol }: URL): number => Number(port || (protocol === 'https:' ? 443 : 80))
 
 /** Opens the connection. TLS is verified against the requested name, also if the connection goes through a tunnel. */
-const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
+const openStream = (url: URL, { dial, ca }: HttpConnection, onAccepted: () => void): Duplex => {
   const host = url.hostname.replace(/^\[|\]$/g, '')
-  const stream = dial(host, getPort(url))
+  const stream = dial(host, getPort(url)).once('connect', onAccepted)
   return url.protocol === 'https:' ? connectTls(stream, host, { ca }) : stream
 }
 
@@ -132,6 +132,7 @@ export const sendHttpRequest = (
   const payload = outgoing.body === undefined ? null : Buffer.from(JSON.stringify(outgoing.body.json))
   return new Promise<HttpResponse>((resolve, reject) => {
     let stream: Duplex | null = null
+    let awaitsFirstByte = false
     const options: RequestOptions = {
       method: outgoing.method,
       host: url.hostname,
@@ -139,7 +140,9 @@ export const sendHttpRequest = (
       path: `${url.pathname}${url.search}`,
       headers: buildHeaders(outgoing, payload, connection),
       createConnection: () => {
-        stream = openStream(url, connection)
+        stream = openStream(url, connection, () => {
+          awaitsFirstByte = true
+        })
         // Errors after the end come from closing the connection and do not matter.
         stream.on('error', () => {})
         // On some platforms the stream is no net.Socket, but Node's HTTP client needs only what a Duplex has.
@@ -148,9 +151,11 @@ export const sendHttpRequest = (
     }
 
     const request = httpRequest(options)
-    const timeoutError = new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, {
-      code: `${name}-silent`,
-    })
+    const buildTimeoutError = () =>
+      new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, {
+        code: `${name}-silent`,
+        ...(awaitsFirstByte && { cause: ACCEPTED_BUT_SILENT }),
+      })
     const end = (settle: () => void) => {
       clearTimeout(timer)
       signal.removeEventListener('abort', abort)
@@ -160,12 +165,13 @@ export const sendHttpRequest = (
     }
     const fail = (error: unknown) => end(() => reject(error))
     const abort = () => fail(signal.reason)
-    const timer = setTimeout(() => fail(timeoutError), connection.timeout)
+    const timer = setTimeout(() => fail(buildTimeoutError()), connection.timeout)
     const resetTimeout = () => timer.refresh()
 
     signal.addEventListener('abort', abort, { once: true })
     request.on('error', (cause) => fail(toConnectionError(url, name, cause)))
     request.on('response', (response) => {
+      awaitsFirstByte = false
       resetTimeout()
       readResponse(url, response, name, resetTimeout).then((answer) => end(() => resolve(answer)), fail)
     })

@@ -32,7 +32,7 @@ import {
   listConsumerGroups,
   listGroupIds,
 } from './admin/groups.ts'
-import { readBackupTopics, readMetadataView, readPartialMetadata } from './admin/metadata.ts'
+import { readBackupTopics, readBrokerMetadata, readMetadataView, readPartialMetadata } from './admin/metadata.ts'
 import { MetadataLogReader } from './admin/metadata-log.ts'
 import { listPartitionOffsets, readEpochEndOffsets } from './admin/offsets.ts'
 import { listRunningGroups } from './admin/running-groups.ts'
@@ -103,6 +103,7 @@ export const openKafka = (
     ping: (endpoints, signal) => pingBrokers(cluster, endpoints, signal),
     metadata: (signal) => readMetadataView(cluster, signal),
     partialMetadata: (topics, signal) => readPartialMetadata(cluster, topics, signal),
+    brokerMetadata: (endpoint, topics, signal) => readBrokerMetadata(cluster, endpoint, topics, signal),
     logDirs: (brokers, signal) => describeLogDirs(cluster, brokers, signal),
     quorum: (controllers, signal) => readKraftQuorum(cluster, controllers, signal),
     metadataOffset: (endpoint, signal) => readMetadataOffset(cluster, endpoint, signal),

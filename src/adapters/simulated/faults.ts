@@ -23,6 +23,7 @@ import {
   type PartitionFault,
   REGISTRY_FAULTS,
   RUNNING_FAULTS,
+  RUNNING_REGISTRY_FAULTS,
   STATEFULSET_FAULTS,
 } from '../../ports/faults.ts'
 import { minutes, seconds } from '../../units.ts'
@@ -49,7 +50,7 @@ import {
 } from './lifecycle.ts'
 import { CLEANER_DIED_LOG, formatFailedFetcherLog, formatUncleanableLog } from './log-lines.ts'
 import type { SimPortContext } from './port-calls.ts'
-import { createSimSchemasTopic, electRegistryLeader, listSimRegistries } from './registry.ts'
+import { createSimSchemasTopic, electRegistryLeader, listSimRegistries, refreshRegistryCache } from './registry.ts'
 import { isNodeUp, type SimNode, type SimPartition } from './state.ts'
 
 const FAULT_TIMEOUT_MS = minutes(2)
@@ -302,6 +303,18 @@ const killSchemasHost = (cluster: SimCluster, brokerId: number | undefined): rea
   return [host]
 }
 
+const breakRunningRegistry = (
+  cluster: SimCluster,
+  fault: (typeof RUNNING_REGISTRY_FAULTS)[number],
+): readonly SimNode[] => {
+  const nodes = listRunningRegistries(cluster).slice(-1)
+  for (const node of nodes) {
+    refreshRegistryCache(cluster, node)
+    Object.assign(cluster.registries.caches.get(node.name) ?? {}, { fault })
+  }
+  return nodes
+}
+
 const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
   const nodes = compact([electRegistryLeader(cluster) ?? listRunningRegistries(cluster)[0]])
   for (const node of nodes) injectSimKill(cluster, node)
@@ -407,6 +420,7 @@ const injectFault = async (
   if (fault === 'schemas-leaderless') return killSchemasHost(cluster, brokerId)
   if (fault === 'stop-registry') return stopRegistries(cluster, signal)
   if (fault === 'kill-registry') return killRegistryLeader(cluster)
+  if (fault === 'hang-registry' || fault === 'kill-registry-reader') return breakRunningRegistry(cluster, fault)
   if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
   if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
   if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
@@ -461,7 +475,7 @@ export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjecto
     ...DISK_FAULTS,
     ...RUNNING_FAULTS,
     'lose-everything',
-    ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
+    ...(listSimRegistries(cluster).length === 0 ? [] : [...REGISTRY_FAULTS, ...RUNNING_REGISTRY_FAULTS]),
     ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),
   ],
   inject: (fault, victim, signal) =>

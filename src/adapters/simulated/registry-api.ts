@@ -20,11 +20,12 @@ import {
   encodeSubjectRecord,
   type SchemaRecord,
 } from '../../model/schemas/records.ts'
-import type {
-  SchemaRegistryProbe,
-  SchemaRegistryReader,
-  SchemaRegistryWriter,
-  SchemaText,
+import {
+  ACCEPTED_BUT_SILENT,
+  type SchemaRegistryProbe,
+  type SchemaRegistryReader,
+  type SchemaRegistryWriter,
+  type SchemaText,
 } from '../../ports/services.ts'
 import type { SimCluster } from './cluster.ts'
 import { waitForClientTimeout } from './kafka-client.ts'
@@ -92,6 +93,9 @@ const isCompatible = (schemas: SchemaSet, subject: string, { schema }: SchemaTex
   return level === 'NONE' || isBackwardCompatible(schema, latest.schema)
 }
 
+const isHung = ({ registries }: SimCluster, { name, state }: SimNode): boolean =>
+  state === 'paused' || registries.caches.get(name)?.fault === 'hang-registry'
+
 /**
  * Performs a write on the leading registry instance, against that instance's cache. Followers forward writes to it, and
  * fail with 50003 or 50004 if they cannot.
@@ -103,7 +107,8 @@ class SimRegistryWrite {
   constructor(cluster: SimCluster) {
     const leader = electRegistryLeader(cluster)
     if (leader === null) throw simRegistryError(50004, 'Master not known.')
-    if (!isNodeUp(leader)) throw simRegistryError(50003, 'Error while forwarding the request to the master')
+    if (!isNodeUp(leader) || isHung(cluster, leader))
+      throw simRegistryError(50003, 'Error while forwarding the request to the master')
     this.#cluster = cluster
     this.#leader = leader
   }
@@ -219,9 +224,9 @@ class SimRegistryWrite {
 /** Returns the instance that answers at this URL. If there is none, it throws the error that a real client would. */
 const connectToRegistry = async (cluster: SimCluster, url: string, signal: AbortSignal): Promise<SimNode> => {
   const node = listSimRegistries(cluster).find((candidate) => getSimRegistryUrl(candidate) === url)
-  if (node?.state === 'paused') {
+  if (node !== undefined && isHung(cluster, node)) {
     await waitForClientTimeout(cluster, signal)
-    throw new KdrError(`${url} did not answer in time`, { code: 'registry-silent' })
+    throw new KdrError(`${url} did not answer in time`, { code: 'registry-silent', cause: ACCEPTED_BUT_SILENT })
   }
   if (node !== undefined && isNodeUp(node)) return node
   throw new KdrError(`${url} cannot be reached: connect ECONNREFUSED`, { code: 'registry-unreachable' })

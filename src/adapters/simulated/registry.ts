@@ -70,6 +70,7 @@ export const electRegistryLeader = (cluster: SimCluster): SimNode | null => {
 export const refreshRegistryCache = (cluster: SimCluster, node: SimNode): SchemasTopicState => {
   const cache = cluster.registries.caches.get(node.name)
   if (cache === undefined) return new SchemasTopicState()
+  if (cache.fault === 'kill-registry-reader') return cache.state
   const partition = findSchemasPartition(cluster)
   if (!hasServingLeader(cluster, partition) || partition.topic.id !== cache.topic) return cache.state
   const { records } = cluster.getLog(partition.leader, partition)
@@ -156,6 +157,8 @@ export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, record:
   const partition = findSchemasPartition(cluster)
   if (!hasServingLeader(cluster, partition))
     throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
+  if (cluster.registries.caches.get(leader.name)?.fault === 'kill-registry-reader')
+    throw simRegistryError(50001, 'Error in the backend data store: the reader thread has died')
   try {
     const pending = appendToLeader(cluster, partition, [record])
     const status = getAppendStatus(cluster, pending)

@@ -248,6 +248,8 @@ interface RegistryCache {
   readonly topic: string | null
   /** The offset of the next record to read. */
   next: number
+  /** A fault that lasts until the process ends. */
+  fault?: 'hang-registry' | 'kill-registry-reader'
 }
 
 /** The Schema Registry instances and the group in which they elect a leader. Each is known by its node's name. */

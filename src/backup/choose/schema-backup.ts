@@ -1,10 +1,11 @@
 // Chooses the backup from which kdr restores the schemas that a Schema Registry has lost.
 
+import { compact, unique } from '../../collections.ts'
 import { isKnownAs } from '../../model/known.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
 import { toSchemaKey } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
-import { hours, parseInstant } from '../../units.ts'
+import { hours, type Instant, parseInstant } from '../../units.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import type { BackupListing } from '../read/links.ts'
@@ -59,4 +60,28 @@ export const findSchemaBackup = async (
     else [found, lastWith] = [older, at]
   }
   return found
+}
+
+/** How many backups kdr opens in search of the ids that records use. */
+const MAX_SEARCHED_BACKUPS = 6
+
+/**
+ * Names the backups that most likely have the schemas of records from these times, newest first: the cluster's newest
+ * two, and the ones right before and after each time.
+ */
+export const listBackupsAround = (
+  { backups }: BackupListing,
+  { clusterId }: Survey,
+  times: readonly Instant[],
+): readonly string[] => {
+  const own = backups.filter((one) => !isSavedCopy(one) && isKnownAs(clusterId, one.cluster_id))
+  const neighbours = times.flatMap((time) => {
+    const next = own.findIndex(({ date }) => parseInstant(date) >= time)
+    return [own[next], own[next - 1]]
+  })
+  const chosen = unique(compact([...own.slice(-2), ...neighbours])).slice(0, MAX_SEARCHED_BACKUPS)
+  return own
+    .filter((one) => chosen.includes(one))
+    .map(({ name }) => name)
+    .reverse()
 }

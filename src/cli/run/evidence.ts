@@ -4,7 +4,8 @@ import { listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import type { StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, known } from '../../model/known.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import { takeSteadySurvey } from '../../operations/steady-survey.ts'
 import type { World } from '../../operations/world.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { type Millis, seconds } from '../../units.ts'
@@ -17,8 +18,9 @@ const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
  * Surveys the cluster. If no node is running on Kubernetes, it also lists the unused volumes, which may be all that is
  * left of the cluster.
  */
-export const surveyForDiagnosis = async ({ observe, ports }: World, signal: AbortSignal): Promise<Survey> => {
-  const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
+export const surveyForDiagnosis = async (world: World, signal: AbortSignal): Promise<Survey> => {
+  const { ports } = world
+  const survey = await takeSteadySurvey(world, signal)
   const { rebuild } = ports.platform
   const isGone = hasFacts(survey, 'members') && listDataNodes(survey).every(({ state }) => !isKnownAs(state, 'running'))
   if (!isGone || rebuild?.saved === undefined) return survey

@@ -1,13 +1,11 @@
-// Reads what the backup store shows about a cluster. Whatever fails or takes too long becomes an unknown value.
-import { findSchemaBackup } from '../../backup/choose/schema-backup.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { readHasUserRecords } from '../../backup/resets/records.ts'
 import { compact } from '../../collections.ts'
-import { listLostSince } from '../../judgement/schema-registry.ts'
 import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
+import { findLostSchemas } from '../../operations/lost-schemas.ts'
 import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
@@ -84,10 +82,9 @@ export const readStoreEvidence = async (
     if (!registry.value.stored.known) return registry.value.stored
     const opened = { store, listing, keyring: await loadDecryptionKeys(chosen) }
     const cluster = { ...survey, clusterId: known(clusterId, SOURCE) }
-    const lost = await findSchemaBackup(
+    const lost = await findLostSchemas(
       opened,
-      cluster,
-      (saved, isNewest) => listLostSince(survey, saved, isNewest),
+      { ports: world.ports, survey: cluster, sampleTime: timeout / 4 },
       deadline,
     )
     return known(lost ?? null, SOURCE)

@@ -2,17 +2,17 @@
 // backup contains an export of the registry's schemas.
 import fs from 'node:fs'
 import { join } from 'node:path'
-import { findSchemaBackup } from '../../backup/choose/schema-backup.ts'
 import { serializeSchemaManifest } from '../../backup/format/schema-manifest.ts'
 import { readBackupSchemas } from '../../backup/read/saved-schemas.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { usageError } from '../../errors.ts'
-import { listLostSince } from '../../judgement/schema-registry.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
+import { STANDARD_ASPECTS } from '../../model/survey.ts'
 import { toBackupName } from '../../operations/backup-names.ts'
+import { findLostSchemas } from '../../operations/lost-schemas.ts'
 import type { World } from '../../operations/world.ts'
+import { seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { writeOutputFile } from '../output/atomic-file.ts'
 import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from './backup-store.ts'
@@ -22,14 +22,12 @@ const withKeys = async <T>(chosen: ChosenStore, use: (opened: OpenedStore) => Pr
   return withStore(chosen, (store) => use({ store, keyring }))
 }
 
-/**
- * Finds the backup to compare the registry with, and lists the schemas that the registry has lost since that backup.
- * `survey` is the current state of the cluster.
- */
-const compareWithBackups = (chosen: ChosenStore, survey: Survey, signal: AbortSignal) =>
-  withKeys(chosen, (opened) =>
-    findSchemaBackup(opened, survey, (saved, isNewest) => listLostSince(survey, saved, isNewest), signal),
-  )
+/** Finds the newest backup that has schemas which the registry lacks, or else the cluster's newest one. */
+const findLatestBackup = async (chosen: ChosenStore, { ports, observe }: World, signal: AbortSignal) => {
+  const survey = await observe([...STANDARD_ASPECTS, 'schemas'], null, signal)
+  const request = { ports, survey, sampleTime: seconds(30) }
+  return (await withKeys(chosen, (opened) => findLostSchemas(opened, request, signal)))?.backup
+}
 
 /**
  * Writes the schemas of a backup to a file in kdr's state folder, where a resumed run finds them again. Returns its
@@ -38,11 +36,7 @@ const compareWithBackups = (chosen: ChosenStore, survey: Survey, signal: AbortSi
 export const extractBackupSchemas = async (invocation: Invocation, world: World, given: string): Promise<string> => {
   const { signal } = invocation.interruption
   const chosen = chooseBackupStore(invocation, given)
-  const name =
-    given === 'latest'
-      ? (await compareWithBackups(chosen, await world.observe([...STANDARD_ASPECTS, 'schemas'], null, signal), signal))
-          ?.backup
-      : toBackupName(given)
+  const name = given === 'latest' ? await findLatestBackup(chosen, world, signal) : toBackupName(given)
 
   const manifest =
     name === undefined ? null : await withKeys(chosen, (opened) => readBackupSchemas(opened, name, signal))

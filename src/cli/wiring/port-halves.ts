@@ -58,6 +58,7 @@ export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
     'servers',
     'metadata',
     'partialMetadata',
+    'brokerMetadata',
     'logDirs',
     'configs',
     'topicConfigsOnNode',

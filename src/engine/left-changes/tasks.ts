@@ -190,7 +190,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       done: startNodes,
     },
   ),
-  ...forTasks(['restart-registry', 'restart-for-import'], RESTART),
+  ...forTasks(['restart-registry', 'restart-for-import', 'restart-unwritable'], RESTART),
   // This id restarts a node in the recovery of the registry, and starts applications in a rebuild.
   'start-registry': {
     ...RESTART,

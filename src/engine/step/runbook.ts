@@ -170,6 +170,8 @@ export interface Runbook<Options> {
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */
   readonly joinsIncident?: boolean
+  /** True if only a probe can show whether there is anything to recover. A dry run then cannot rule the run out. */
+  readonly probesFirst?: boolean
   /**
    * Set if the runbook's result depends on what other runs have done, as that of a restore does. It throws if one of
    * them rules out the resume of `run`.

@@ -4,6 +4,7 @@
 import type { StepResolution } from '../../engine/step.ts'
 import { DEPENDENCY_LAYERS, type Diagnosis, type Survey } from '../../model/survey.ts'
 import { clientsAtRiskRule } from './at-risk.ts'
+import { falseHealthRule } from './false-health.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
@@ -56,7 +57,7 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
   return {
     // The rule for an unfinished restore comes last, because a restore can only be resumed once every other problem of
     // the brokers is repaired.
-    rows: [...general, ...scenarioRules, unfinishedRestoreRule].sort(
+    rows: [...general, ...scenarioRules, falseHealthRule, unfinishedRestoreRule].sort(
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),

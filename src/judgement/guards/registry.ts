@@ -3,7 +3,7 @@
 // schemas that the recovery restores from.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
-import { isKnownFalse, isKnownTrue } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, listKnownValues } from '../../model/known.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
@@ -12,7 +12,7 @@ import {
   getRegistryView,
   listDuplicateUrls,
   listUnexpectedSchemas,
-  subtractSchemas,
+  listUnsavedSchemas,
 } from '../schema-registry.ts'
 import { defineGuard } from './define.ts'
 
@@ -95,7 +95,8 @@ export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T>
 
 /**
  * Refuses to restart an instance that has schemas only in its memory, unless the manifest has them too. `held` are the
- * schemas in its memory, and `stored` are those in the registry's topic.
+ * schemas in its memory, and `stored` are those in the registry's topic. The memory of a hung instance cannot be read,
+ * so that of the other instances stands in for it.
  */
 export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
   manifest: () => readonly SchemaKey[],
@@ -108,16 +109,19 @@ export const noMemoryOnlySchemasGuard = <T extends RegistryInstanceTarget>(
       const target = view?.instances.find((instance) => instance.member === node)
       if (view === null || target === undefined)
         return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
-      // An instance that serves no reads has no schemas in memory that could still be saved.
-      if (isKnownFalse(target.reads)) return null
-      if (!target.held.known)
-        return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${target.held.why})`, [node])
+      // An instance that is down has no schemas in memory that could still be saved.
+      if (isKnownFalse(target.reads) && !target.hangs) return null
+      const witnesses = target.hangs ? view.instances.filter(({ reads }) => !isKnownFalse(reads)) : [target]
+      for (const { member, url, held } of witnesses)
+        if (!held.known)
+          return buildUnknownRefusal('MEMORY', `its schemas could not be read (${member ?? url}: ${held.why})`, [node])
       if (!view.stored.known)
         return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [
           node,
         ])
 
-      const onlyInMemory = subtractSchemas(subtractSchemas(target.held.value, view.stored.value.keys), manifest())
+      const inMemory = listKnownValues(witnesses.map(({ held }) => held)).flat()
+      const onlyInMemory = listUnsavedSchemas(view, inMemory, manifest())
       if (onlyInMemory.length === 0) return null
       const risk = 'a restart would lose them'
       const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: ${risk}`

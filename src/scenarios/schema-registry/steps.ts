@@ -15,8 +15,15 @@ export const SCHEMA_REGISTRY_STEPS = [
     t.checkAdvertisedUrls,
     t.checkSchemaLoss,
   ]),
-  step('restart-registry', 'Restart the registry and restore lost schemas', RESTORE, (t) => [t.restartAndRestore]),
-  step('wait-for-registry', 'Wait until the registry answers', RESTORE, (t) => [t.waitForRegistry, t.leaveImportMode]),
+  step('restart-registry', 'Restart the registry and restore lost schemas', RESTORE, (t) => [
+    t.repairTopic,
+    t.restartAndRestore,
+  ]),
+  step('wait-for-registry', 'Wait until the registry answers', RESTORE, (t) => [
+    t.waitForRegistry,
+    t.leaveImportMode,
+    t.restartUnwritable,
+  ]),
   step('test-schemas', 'Test the schemas', VERIFY, (t) => [t.compareWithBackup, t.probeRegistry]),
   step('verify', 'Verify the recovery', VERIFY, (t) => [t.sendCanary, t.verify, t.checkStability]),
 ]

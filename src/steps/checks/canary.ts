@@ -3,19 +3,20 @@
 // Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
 // An acknowledged record counts as lost only if it is still missing after one more round.
 
-import { compact, sumBy } from '../../collections.ts'
+import { compact, sumBy, unique } from '../../collections.ts'
 import { type ActWorld, act, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage, hasCode, isAuthorizationError } from '../../errors.ts'
+import { errorMessage, hasCode, isAuthorizationError, unlessAborted } from '../../errors.ts'
 import type { HealthThresholds } from '../../judgement/findings.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
+import { isKnownFalse, isKnownTrue, known, toUnknownCode } from '../../model/known.ts'
 import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
+import type { WriteOutcome } from '../../model/write-test.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { formatDuration, hours, MIB, type Millis, seconds } from '../../units.ts'
+import { formatDuration, hours, MIB, type Millis, plural, seconds } from '../../units.ts'
 
 export interface CanaryTarget {
   readonly topic: string
@@ -32,6 +33,24 @@ const PARALLEL_PARTITIONS = 16
  * pod comes back with another one, and the JVM caches the old one for 30 s (InetAddress).
  */
 const STALL_TIMEOUT_MS = seconds(45)
+
+/** The same for a cluster that looks healthy, in which nothing has just moved. */
+const HEALTHY_STALL_TIMEOUT_MS = seconds(15)
+
+/** With `looksHealthy`, the canary waits less, and does not repeat a request that the cluster forbids. */
+type CanaryWorld = ActWorld & { readonly looksHealthy?: true }
+
+/** Whether a permission, a policy or a setting of the cluster forbids a request. That is no failure of a broker. */
+const isForbidden = (error: unknown): boolean =>
+  toUnknownCode(error) === 'refused' ||
+  isDeletionDisabled(error) ||
+  hasCode(
+    error,
+    'api-not-offered',
+    'kafka-invalid-config',
+    'kafka-invalid-replica-assignment',
+    'kafka-throttling-quota-exceeded',
+  )
 
 /** The acknowledged records of a partition that have not come back yet, and the offset to read them from. */
 interface PendingCanaryRecords {
@@ -50,13 +69,13 @@ export const computeP99 = (latencies: readonly Millis[]): Millis =>
 
 /** Counts the records that came back, and detects when no response has arrived for too long. */
 class CanaryProgress {
-  readonly #world: ActWorld
+  readonly #world: CanaryWorld
   readonly #total: number
   #done = 0
   /** The time of the last response. */
   #last: Millis
 
-  constructor(world: ActWorld, total: number) {
+  constructor(world: CanaryWorld, total: number) {
     this.#world = world
     this.#total = total
     this.#last = world.clock.monotonic()
@@ -77,20 +96,23 @@ class CanaryProgress {
   }
 
   get isStalled(): boolean {
-    return this.#world.clock.monotonic() - this.#last >= STALL_TIMEOUT_MS + (this.#world.extraTimeout ?? 0)
+    const { clock, looksHealthy, extraTimeout = 0 } = this.#world
+    return clock.monotonic() - this.#last >= (looksHealthy ? HEALTHY_STALL_TIMEOUT_MS : STALL_TIMEOUT_MS) + extraTimeout
   }
 
   /** Repeats work that may fail while leaders move. */
   retry<T>(every: Millis, work: () => Promise<T>, signal: AbortSignal): Promise<T> {
-    return retry(this.#world.clock, work, { every, when: () => !this.isStalled, signal })
+    const when = (error: unknown) => !this.isStalled && !(this.#world.looksHealthy && isForbidden(error))
+    return retry(this.#world.clock, work, { every, when, signal })
   }
 }
 
-type CanaryProblem = Pick<CanaryResult, 'problem' | 'denied'>
+type CanaryProblem = Pick<CanaryResult, 'problem' | 'denied'> & { readonly forbidden?: true }
 
 const toProblem = (error: unknown, prefix = ''): CanaryProblem => ({
   problem: `${prefix}${errorMessage(error)}`,
   ...(isAuthorizationError(error) && { denied: true }),
+  ...(isForbidden(error) && { forbidden: true }),
 })
 
 /**
@@ -98,7 +120,7 @@ const toProblem = (error: unknown, prefix = ''): CanaryProblem => ({
  * for again, and count as sent in this round.
  */
 const sendRound = async (
-  world: ActWorld,
+  world: CanaryWorld,
   { topic, assignments }: CanaryTarget,
   pending: readonly PendingCanaryRecords[],
   signal: AbortSignal,
@@ -203,11 +225,11 @@ const readPlacement = async (world: ActWorld, target: CanaryTarget, signal: Abor
 
 /** Creates the canary topic, sends rounds until one has a 99th percentile below `p99Limit`, and deletes the topic. */
 const runCanary = async (
-  world: ActWorld,
+  world: CanaryWorld,
   target: CanaryTarget,
   p99Limit: Millis,
   signal: AbortSignal,
-): Promise<CanaryResult> => {
+): Promise<CanaryResult & CanaryProblem> => {
   const { topic, assignments } = target
   const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
   let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99'> & CanaryProblem = {
@@ -284,7 +306,7 @@ export const createProbeTopic = (
  * after a lost ZooKeeper quorum: the controller answers UNKNOWN_SERVER_ERROR until it has a new session (see
  * ZkAdminManager.createTopics in Kafka).
  */
-const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
+const createCanaryTopic = (world: CanaryWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
   const createOnce = () =>
     createProbeTopic(world, target, signal).catch(async (error: unknown) => {
       await world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined)
@@ -343,7 +365,7 @@ const describeCanaryResult = (result: CanaryResult, topic: string, p99Limit: Mil
 const isFlawless = ({ p99, waited, left }: CanaryResult, p99Limit: Millis): boolean =>
   p99 < p99Limit && waited !== true && left !== true
 
-const planCanary = (
+export const planCanary = (
   now: Survey,
   clock: Clock,
   required: readonly number[],
@@ -375,6 +397,36 @@ const planCanary = (
 
   return {
     target: { topic: generateCanaryTopicName(clock, concurrent), assignments: assignCanaryReplicas(live) },
+  }
+}
+
+/** Sends one round through a cluster that looks healthy. A slow write counts as one that works. */
+export const testBrokerWrites = async (
+  world: ActWorld,
+  target: CanaryTarget,
+  signal: AbortSignal,
+): Promise<WriteOutcome> => {
+  const send = async () => {
+    // Deleting the topic before it exists shows whether kdr could remove it afterwards.
+    const refusal = await world.change.probe.deleteTopic(target.topic, signal).catch(unlessAborted(signal, toProblem))
+    return refusal?.forbidden
+      ? refusal
+      : runCanary({ ...world, looksHealthy: true }, target, Number.POSITIVE_INFINITY, signal)
+  }
+  const found: CanaryProblem & Partial<CanaryResult> = await send().catch(unlessAborted(signal, toProblem))
+  if (found.forbidden) return { result: 'not-tested', detail: `${found.problem}` }
+
+  const leaders = target.assignments.map(([leader = -1]) => leader)
+  if (found.problem === null && found.lost === 0)
+    return {
+      result: 'passed',
+      detail: `test records with acks=all came back from ${plural(unique(found.ledBy ?? []).length, 'broker')}`,
+    }
+  const failed = leaders.filter((id) => !found.ledBy?.includes(id))
+  const where = failed.length === 0 ? '' : ` on ${nameBrokers(failed)}`
+  return {
+    result: 'failed',
+    detail: `a test write with acks=all failed${where}: ${found.problem ?? 'the records did not come back'}`,
   }
 }
 

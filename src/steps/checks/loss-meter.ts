@@ -99,12 +99,20 @@ interface ScenarioLossHints {
   readonly atRisk?: () => readonly string[]
   /** Returns the topics that had unclean leader election enabled at some time during the run. */
   readonly uncleanSeen?: () => readonly string[]
+  /** Whether the run fills this topic from an export, and verifies its contents instead of its log. */
+  readonly isRefilled?: (topic: string) => boolean
 }
 
 /** Creates the meter that compares the baselines of this run, and of earlier runs of the incident, with the leaders. */
 export const createLossMeter = (
   disks: ReplicaDisks,
-  { doubt = () => null, atLeast = () => ({}), atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {},
+  {
+    doubt = () => null,
+    atLeast = () => ({}),
+    atRisk = () => [],
+    uncleanSeen = () => [],
+    isRefilled = () => false,
+  }: ScenarioLossHints = {},
 ): LossMeter => {
   let epochEndsNow: LeaderEpochEnds = new Map()
   let earlier: readonly EarlierBaseline[] = []
@@ -115,7 +123,7 @@ export const createLossMeter = (
     earlier,
     after: epochEndsNow,
     uncleanSeen: uncleanSeen(),
-    isOwnTopic: isCanaryTopic,
+    isOwnTopic: (topic) => isCanaryTopic(topic) || isRefilled(topic),
   })
 
   return {

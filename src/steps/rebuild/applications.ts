@@ -14,8 +14,10 @@ import { connectFailureRule } from '../../judgement/diagnosis/services.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { buildForcibleRefusal, buildForcibleUnknown, checkApplicationClaims } from '../../judgement/guards/platform.ts'
+import { mayHoldLastSchemas } from '../../judgement/schema-registry.ts'
 import { advise, adviseDoctor, type Message, spellCommands } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
 import { known, valueForDisplay } from '../../model/known.ts'
 import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { adviseToolPause } from '../../model/node.ts'
@@ -221,6 +223,15 @@ const applicationClaimsGuard: Guard<StopApplicationsTarget> = defineGuard({
     applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
 })
 
+const warnOfSchemasInMemory = (now: Survey, { applications }: StopApplicationsTarget): readonly string[] =>
+  hasFacts(now, 'applications') &&
+  applications.some(({ name }) => findSurveyedApplication(now, name)?.role === 'schema-registry') &&
+  mayHoldLastSchemas(now)
+    ? [
+        `first run ${nameCommand('schemas export')}: the stop of the Schema Registry erases the schemas that are newer than the backup`,
+      ]
+    : []
+
 const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: StopApplicationsTarget): StepProgress => {
   const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0)
@@ -267,6 +278,7 @@ export const stopApplications = (
     recheckOnResume: true,
     aspects: ['applications'],
     guards: [applicationUnmanagedGuard, applicationClaimsGuard],
+    warnings: warnOfSchemasInMemory,
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => {
       if (rebuild?.isRestored()) return { nothing: 'every record is already restored' }

@@ -8,12 +8,13 @@
 // instance's `held` schemas are those in its memory.
 
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
-import { compact, unique } from '../../collections.ts'
+import { compact, omitUndefined, unique } from '../../collections.ts'
 import {
   type ChoicePart,
   choose,
   type Decision,
   decide,
+  type Receipt,
   type RunbookPart,
   type StepResolution,
   UndecidedError,
@@ -23,13 +24,16 @@ import { listLostUses } from '../../judgement/schema-ids.ts'
 import {
   applySoftDeletes,
   diagnoseRegistry,
+  findSignOfTopicLoss,
   getRegistryView,
   listLostSchemas,
   listUnexpectedSchemas,
+  listUnsavedSchemas,
+  needsNewSchemasTopic,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import type { StoreComparer } from '../../judgement/store-evidence.ts'
-import { advise, adviseDoctor, formatKdrCommand, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, adviseDoctor, formatKdrCommand, joinAdvice, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { isKnownAs, listKnownValues, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
@@ -44,15 +48,16 @@ import {
 import { listManifestRecords, SchemasTopicState, toSchemaKey } from '../../model/schemas/records.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
+import type { WriteTest } from '../../model/write-test.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
-import { hours, minutes, seconds } from '../../units.ts'
+import { hours, minutes, plural, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 import { compareBackupSchemas } from './compare-backup.ts'
-import { resolveRecoverableRegistry } from './recoverable.ts'
+import { findRestartObstacle, resolveRecoverableRegistry } from './recoverable.ts'
 
 /** A manifest file that the operator has named. A resumed run checks by the digest that the file has not changed. */
 export interface SchemaManifestFile {
@@ -71,12 +76,16 @@ interface RegistryIncident {
   readonly safe: readonly SchemaKey[]
   /** Whether the manifest has the raw records of the registry's topic. */
   readonly raw: boolean
-  /** The uids of the instances that had schemas only in memory. They may not notice that their topic was recreated. */
+  /** The uids of the instances whose topic was or will be created again. They may not notice that. */
   readonly stale: readonly string[]
   /** If the manifest has no raw records: the parts that its export could not read. */
   readonly incomplete: readonly string[]
   /** The global mode before the run. It is null if unknown, or if it was IMPORT, as after an interrupted import. */
   readonly mode: string | null
+  /** The node through which the first test write has failed, or null. */
+  readonly unwritable: string | null
+  /** What the backup says about the topic, and the signs that a hung node has schemas which the topic has lost. */
+  readonly hung: readonly { readonly member: string; readonly backup: string; readonly signOfLoss: string | null }[]
 }
 
 export interface RegistryDecision extends IncidentDecision<RegistryIncident> {
@@ -143,6 +152,10 @@ const listSchemasInMemory = ({ instances }: RegistryView) => listKnownValues(ins
 const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
   uniteSchemaKeys([...listKnownValues([view.stored]).map(({ keys }) => keys), ...listSchemasInMemory(view)])
 
+/** The same without what only a stale instance has: the topic decides, if it was read. */
+const listCurrentSchemas = (view: RegistryView): readonly SchemaKey[] =>
+  view.stored.known ? view.stored.value.keys : listExistingSchemas(view)
+
 /** Returns the expected schemas that the topic or an instance lacks, as far as those could be read. */
 const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
   const missingInTopic = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
@@ -158,22 +171,21 @@ const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(
 const describeSchemas = (keys: readonly SchemaKey[]): string => joinTruncatedBy(keys, describeSchemaVersion, 3)
 
 /**
- * Looks for "unreserved" ids: schema ids in records that the registry has lost and would give to new schemas. Returns a
- * sentence that names their topics, or null if there are none.
+ * Looks for schema ids in records that the registry lacks. Returns a sentence that names their topics, or null if there
+ * are none. `unreserved` is about those ids that the registry would give to new schemas.
  */
-const findUnreservedIds = async (world: ReadWorld, { topic, stored }: RegistryView): Promise<string | null> => {
+const findLostIds = async (world: ReadWorld, { topic, stored }: RegistryView) => {
   // `isDenied` means that kdr may not read the registry's topic.
-  if (!stored.known || stored.value.isDenied) return null
+  if (!stored.known || stored.value.isDenied) return { any: null, unreserved: null }
   const signal = world.clock.deadline(hours(1))
   const { uses } = await sampleSchemaUse(world, stored.value.keys, null, signal)
   // The empty string names the default context.
   const highestId = new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId('')
-  const topics = unique(
-    listLostUses(uses, stored.value.keys)
-      .filter(({ id }) => id > highestId)
-      .map((use) => use.topic),
-  )
-  return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
+  const describeAbove = (limit: number) => {
+    const topics = unique(listLostUses(uses, stored.value.keys).flatMap((use) => (use.id > limit ? [use.topic] : [])))
+    return topics.length === 0 ? null : `records of ${joinTruncated(topics)} have ids that ${topic} has lost`
+  }
+  return { any: describeAbove(0), unreserved: describeAbove(highestId) }
 }
 
 interface RegistryCriteria {
@@ -181,26 +193,82 @@ interface RegistryCriteria {
   /** Whether the run continues if the registry already works again. It then only verifies it. */
   readonly ifNeeded?: boolean
   readonly compare?: StoreComparer | undefined
+  /** The result of the write test that comes before this decision. A dry run has none. */
+  readonly writeTest: Receipt<WriteTest>
+}
+
+/** Judges, before a restore fills the topic again, what the restart of each hung instance may lose. */
+const assessHungInstances = async (
+  world: ReadWorld,
+  { now, view, restorable }: { now: Survey; view: RegistryView; restorable: readonly SchemaKey[] },
+  { schemas, compare }: RegistryCriteria,
+): Promise<RegistryIncident['hung']> => {
+  const nodes = compact(view.instances.map(({ hangs, member }) => hangs === true && member))
+  if (nodes.length === 0) return []
+  const backup = compare && (await compareBackupSchemas(now, compare))
+  const [lostSinceSaved] = compact([
+    backup?.repair && backup.text,
+    listLostSchemas(view, restorable).length > 0 && `${view.topic} has lost schemas of the export`,
+  ])
+  const sign = lostSinceSaved ?? (await findLostIds(world, view)).unreserved
+  return nodes.map((member) => ({
+    member,
+    backup: backup?.text ?? (schemas === null ? 'there is none' : 'the export takes its place'),
+    signOfLoss: findSignOfTopicLoss(now, member) ?? sign,
+  }))
+}
+
+/** Builds the refusal for a registry whose instances need nothing. `lostIds` names the records that do not decode. */
+const refuseWorkingRegistry = async (
+  now: Survey,
+  { because, lostIds }: { readonly because: Message; readonly lostIds: string | null },
+  { schemas, compare, writeTest }: RegistryCriteria,
+): Promise<StepResolution<never>> => {
+  const written = writeTest.value?.registry?.result === 'passed'
+  const state = advise`the schema registry ${written ? 'works' : 'answers, but writes were not tested'}: ${because}`
+  const refuse = (text: Message) => ({
+    blocked: joinAdvice(compact([lostIds, text]), '; '),
+    nothingToRecover: true as const,
+  })
+  if (schemas !== null)
+    return refuse(advise`${state}, and it has every schema of the manifest; there is nothing to recover`)
+
+  const backup = compare && (await compareBackupSchemas(now, compare))
+  if (backup?.repair)
+    return {
+      blocked: `${backup.text}; kdr restores them only if you ask for it`,
+      hint: formatKdrCommand(backup.repair),
+    }
+  if (backup !== undefined) return refuse(advise`${state}; ${backup.text}`)
+  return {
+    ...refuse(advise`${state}; without a manifest, kdr finds nothing to recover`),
+    hint: 'to check for lost schemas, run this again with --backup latest, or with --schemas and an export',
+  }
 }
 
 const resolveRegistryIncident = async (
   world: ReadWorld,
   now: Survey,
-  { schemas: file, ifNeeded, compare }: RegistryCriteria,
+  criteria: RegistryCriteria,
 ): Promise<StepResolution<RegistryIncident>> => {
+  const {
+    schemas: file,
+    ifNeeded,
+    writeTest: { value: writeTest },
+  } = criteria
   const found = resolveRecoverableRegistry(now, world.diagnose(now))
   if (!('target' in found)) return found
   // The run keeps the list of the instances' nodes.
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const view = found.target
+  const obstacle = findRestartObstacle(now, writeTest)
+  if (obstacle !== null) return obstacle
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
 
   const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []
   const restorable = view.stored.known ? applySoftDeletes(manifestKeys, view.stored.value.keys) : manifestKeys
-  const onlyInMemory = view.stored.known
-    ? subtractSchemas(listExistingSchemas(view), [...view.stored.value.keys, ...restorable])
-    : []
+  const onlyInMemory = listUnsavedSchemas(view, listExistingSchemas(view), restorable)
   if (onlyInMemory.length > 0)
     return {
       blocked:
@@ -210,53 +278,36 @@ const resolveRegistryIncident = async (
     }
 
   // `finding.holds` is true if the registry fails, false if it works, and null if kdr cannot tell.
-  const finding = diagnoseRegistry(now)
+  const finding = diagnoseRegistry({ ...now, ...omitUndefined({ writeTest }) })
   const missing = listMissingSchemas(view, restorable)
   const isImporting = manifest !== null && isLeftInImportMode(view)
-  const unreserved = finding.holds === false && missing.length === 0 ? await findUnreservedIds(world, view) : null
+  const { any: lostIds = null, unreserved = null } =
+    finding.holds === false && missing.length === 0 ? await findLostIds(world, view) : {}
   const works = finding.holds === false && missing.length === 0 && !isImporting && unreserved === null
 
-  if (works && !ifNeeded) {
-    if (manifest !== null)
-      return {
-        blocked: advise`the schema registry works: ${finding.because}, and it has every schema of the manifest;
-            there is nothing to recover`,
-        nothingToRecover: true,
-      }
-    const backup = compare && (await compareBackupSchemas(now, compare))
-    if (backup?.repair)
-      return {
-        blocked: `${backup.text}; kdr restores them only if you ask for it`,
-        hint: formatKdrCommand(backup.repair),
-      }
-    if (backup !== undefined)
-      return { blocked: advise`the schema registry works: ${finding.because}; ${backup.text}`, nothingToRecover: true }
-    return {
-      blocked: advise`the schema registry works: ${finding.because}; without a manifest, kdr finds nothing to recover`,
-      nothingToRecover: true,
-      hint: 'to check for lost schemas, run this again with --backup latest, or with --schemas and an export',
-    }
-  }
+  if (works && !ifNeeded) return refuseWorkingRegistry(now, { because: finding.because, lostIds }, criteria)
   if (finding.holds === null && missing.length === 0)
     return { unknown: advise`kdr cannot tell whether the registry fails: ${finding.because}`, hint: adviseDoctor() }
 
   const otherProblem =
     missing.length > 0
-      ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})`
+      ? `${plural(missing.length, 'schema of the manifest is', 'schemas of the manifest are')} missing (${describeSchemas(missing)})`
       : (unreserved ?? 'the registry was left in mode IMPORT')
 
   return {
     target: {
       members: view.instances.flatMap(({ member }) => member ?? []),
       because: finding.holds === true || works ? finding.because : otherProblem,
-      expected: manifest === null ? listExistingSchemas(view) : restorable,
+      expected: manifest === null ? listCurrentSchemas(view) : restorable,
       safe: restorable,
       raw: manifest?.raw != null,
       stale: view.instances
-        .filter(({ held }) => held.known && listLostSchemas(view, held.value).length > 0)
+        .filter(({ held }) => needsNewSchemasTopic(now) || (held.known && listLostSchemas(view, held.value).length > 0))
         .flatMap(({ member }) => compact(listKnownValues(compact([findNodeByName(now, member ?? '')?.uid])))),
       incomplete: manifest?.raw === null ? manifest.missing : [],
       mode: findOriginalMode(view),
+      unwritable: writeTest?.registry?.node ?? null,
+      hung: await assessHungInstances(world, { now, view, restorable }, criteria),
     },
   }
 }
@@ -268,7 +319,7 @@ export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDec
     brief: true,
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
     budget: { expected: seconds(5) },
-    migrate: (journalled) => ({ stale: [], incomplete: [], ...journalled }),
+    migrate: (journalled) => ({ stale: [], incomplete: [], unwritable: null, hung: [], ...journalled }),
     shortfalls: (_, { incomplete }) =>
       incomplete.map((what) => shortfall('backup-gap', `the export is incomplete: ${what}`)),
     judge: (now, world) => resolveRegistryIncident(world, now, criteria),
@@ -281,7 +332,9 @@ export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDec
       ],
     }),
     summary: ({ because, expected }) =>
-      expected.length === 0 ? because : advise`${because}; ${expected.length} schemas must be there at the end`,
+      expected.length === 0
+        ? because
+        : advise`${because}; ${plural(expected.length, 'schema')} must be there at the end`,
   })
   return { ...decision, manifest: criteria.schemas }
 }
@@ -322,8 +375,18 @@ const resolveSchemaLoss = async (
   hasBackup: boolean,
 ): Promise<StepResolution<SchemaLoss>> => {
   const { safe: restorable, expected, raw: hasRawRecords, stale: staleInstances } = value()
-  const view = getRegistryView(await world.survey())
+  const now = await world.survey()
+  const view = getRegistryView(now)
   if (view === null) return { unknown: 'the registry could not be read' }
+  if (needsNewSchemasTopic(now))
+    return {
+      target: {
+        how: 'replay',
+        topic: view.topic,
+        lost: expected.length,
+        because: `${view.topic} must be created again`,
+      },
+    }
   if (!view.stored.known) return { unknown: `the schemas in ${view.topic} could not be read: ${view.stored.why}` }
 
   const { keys, modes, isDenied } = view.stored.value
@@ -338,7 +401,7 @@ const resolveSchemaLoss = async (
   if (missing.length === 0) {
     if (restorable.length > 0 && isImporting)
       return toLoss('import', `${nothingMissing}, but the registry was left in mode IMPORT`)
-    const unreserved = mayAppend ? await findUnreservedIds(world, view) : null
+    const unreserved = mayAppend ? (await findLostIds(world, view)).unreserved : null
     if (unreserved !== null) return toLoss('replay', unreserved)
     if (expected.length > 0) return toLoss('none', nothingMissing)
     return toLoss(

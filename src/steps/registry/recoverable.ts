@@ -2,11 +2,12 @@
 // recovery.
 
 import type { StepResolution } from '../../engine/step.ts'
-import { getRegistryView, OTHER_REGISTRY_ADVICE } from '../../judgement/schema-registry.ts'
-import { advise, adviseOnUnknown } from '../../model/advice.ts'
+import { findRegistryMixUp, getRegistryView, OTHER_REGISTRY_ADVICE } from '../../judgement/schema-registry.ts'
+import { advise, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import type { RegistryView } from '../../model/schema-registry.ts'
 import type { Diagnosis } from '../../model/survey.ts'
 import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
+import type { WriteTest } from '../../model/write-test.ts'
 
 /** Returns the registry, or a refusal if Kafka must be recovered first, or the registry is missing or unsupported. */
 export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): StepResolution<RegistryView> => {
@@ -32,4 +33,12 @@ export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): S
       hint: OTHER_REGISTRY_ADVICE,
     }
   return { target: view }
+}
+
+/** Returns a refusal if the cause lies outside the instances, so that a restart would not help and may not succeed. */
+export const findRestartObstacle = (now: Survey, writeTest: WriteTest | undefined) => {
+  if (writeTest?.kafka?.result === 'failed')
+    return { blocked: `recover Kafka first: ${writeTest.kafka.detail}`, hint: kdr('recover') }
+  const mixUp = findRegistryMixUp(now)
+  return mixUp && { blocked: mixUp.because, hint: mixUp.advice }
 }

@@ -6,13 +6,14 @@
 // instances in the registry's group with their advertised URLs. An instance `reads` if it answers read requests, and
 // `held` has the schemas in its memory.
 
-import { unique } from '../../collections.ts'
+import { pick, unique } from '../../collections.ts'
 import { nothingUnless } from '../../engine/step/facts.ts'
 import {
   act,
   type ForEachPart,
   forEach,
   inspect,
+  type PossibleLosses,
   SAMPLE_NAME,
   type Step,
   type StepProgress,
@@ -25,10 +26,12 @@ import {
   registryReadsGuard,
   uniqueUrlsGuard,
 } from '../../judgement/guards/registry.ts'
+import { describeServingInstances } from '../../judgement/registry-health.ts'
 import {
   findDependencyProblem,
   findRegistryLeaderProblem,
   findRestartDoubt,
+  findSignOfTopicLoss,
   getRegistryView,
   listDuplicateUrls,
   listRegistryRestarts,
@@ -37,6 +40,7 @@ import {
 } from '../../judgement/schema-registry.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
 import { isKnownTrue, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
@@ -52,7 +56,7 @@ const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, describe
 const REGISTRY_DEPENDENCIES =
   'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
 
-export const checkRegistryDependencies = (): Step =>
+export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Step =>
   inspect<{ readonly topic: string }>({
     id: 'check-dependencies',
     title: 'Check what the registry depends on',
@@ -67,6 +71,8 @@ export const checkRegistryDependencies = (): Step =>
       const topic = getRegistryView(now)?.topic ?? '_schemas'
       const problem = findDependencyProblem(now)
       if (problem === null) return { target: { topic } }
+      if (problem.shape === 'policy' || (problem.shape !== undefined && manifest !== null))
+        return { nothing: `${problem.because}; a later step repairs that` }
       const hint =
         problem.instead ??
         formatRepairCommand(
@@ -149,6 +155,8 @@ interface RegistryRestartTarget extends NodeTarget {
   /** Whether the platform restarts the instance after every exit, perhaps under another name. */
   readonly revives: boolean
   readonly because: string
+  /** For a hung instance: what kdr knows in place of its memory. */
+  readonly unreadMemory: { readonly topic: string; readonly backup: string; readonly signOfLoss: string | null } | null
 }
 
 /** The time that an instance gets to stop. It needs only seconds, because it has nothing to hand over. */
@@ -202,7 +210,11 @@ const withInstanceServing = (now: Survey, name: string): Survey =>
       ...view,
       instances: view.instances.map((instance) =>
         instance.member === name
-          ? { ...instance, reads: known(true, 'projected'), held: projectReloadedSchemas(view) }
+          ? {
+              ...pick(instance, ['url', 'member', 'mode']),
+              reads: known(true, 'projected'),
+              held: projectReloadedSchemas(view),
+            }
           : instance,
       ),
       leader: view.leader.known
@@ -222,16 +234,20 @@ export const withAllInstancesServing = (now: Survey): Survey =>
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
-  // `safe` has the schemas of the export. `stale` has the uids of the instances that had schemas only in memory.
+  // `safe` has the schemas of the export. `stale` has the uids of the instances whose topic was created again.
   const { safe = [], stale = [] } = incident.valueOrNull() ?? {}
-  if (view === null || !view.stored.known) return []
+  if (view === null) return []
 
-  const missingInTopic = subtractSchemas(safe, view.stored.value.keys).length
+  const { stored } = view
   return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
     const member = findNodeByName(now, instance.member ?? '')
-    if (member === undefined || !instance.held.known) return []
+    if (member === undefined) return []
+    const { held } = instance
     // No instance can read the schemas that the topic itself lacks, so those do not count.
-    const unreadCount = subtractSchemas(safe, instance.held.value).length - missingInTopic
+    const unreadCount =
+      held.known && stored.known
+        ? subtractSchemas(safe, held.value).length - subtractSchemas(safe, stored.value.keys).length
+        : 0
     if (unreadCount === 0 && !stale.some((uid) => !member.uid.known || member.uid.value === uid)) return []
     return [
       { instance, member, isBehind: unreadCount > 0, because: `it must read ${view.topic} from the beginning again` },
@@ -255,7 +271,50 @@ const listRestartCandidates = (now: Survey, incident: RegistryDecision): readonl
     ...(incident.valueOrNull()?.members ?? []).filter((name) => findDoubt(now, name) !== null),
   ])
 
-const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
+const judgeUnreadMemory = (
+  now: Survey,
+  name: string,
+  incident: RegistryDecision,
+): RegistryRestartTarget['unreadMemory'] => {
+  const view = getRegistryView(now)
+  if (view === null || !findInstance(view, name)?.hangs) return null
+  const earlier = incident.value().hung.find(({ member }) => member === name)
+  return {
+    topic: view.topic,
+    backup: earlier?.backup ?? 'not compared',
+    signOfLoss: earlier?.signOfLoss ?? findSignOfTopicLoss(now, name),
+  }
+}
+
+/** A target in the journal of an older kdr lacks this field. */
+const getUnreadMemory = (target: RegistryRestartTarget) => ('unreadMemory' in target ? target.unreadMemory : null)
+
+const describeRestartRisk = (target: RegistryRestartTarget): string => {
+  const memory = getUnreadMemory(target)
+  return memory === null
+    ? `${target.member} serves no reads for a few seconds`
+    : `kdr cannot read the schemas in its memory, so it has judged by ${memory.topic}, the other instances and the backup (${memory.backup})`
+}
+
+const listPossibleLosses = (target: RegistryRestartTarget): PossibleLosses | undefined => {
+  const memory = getUnreadMemory(target)
+  if (!memory?.signOfLoss) return undefined
+  return {
+    headline: `The restart erases any schema that exists only in the memory of ${target.member}.`,
+    partitions: [formatPartition({ topic: memory.topic, partition: 0 })],
+    allPartitions: true,
+    statement: [memory.signOfLoss],
+    challenge: target.member,
+  }
+}
+
+/** Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. */
+export const buildRestartStep = (
+  id: string,
+  name: string,
+  incident: RegistryDecision,
+  listNeeds = (now: Survey) => listNeededRestarts(now, incident),
+): Step =>
   act<RegistryRestartTarget>({
     id,
     title: `Restart ${name}`,
@@ -273,16 +332,22 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
     resolve: async (world) => {
       const judge = async () => {
         const now = await world.survey()
-        const found = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
+        const found = listNeeds(now).find(({ member }) => member.name === name)
         const reads = findInstance(getRegistryView(now), name)?.reads
         return {
+          now,
           need: found,
           answers: reads !== undefined && isKnownTrue(reads),
           doubt: found === undefined ? findDoubt(now, name) : null,
         }
       }
       // An instance that serves may need a moment to read what kdr has appended.
-      const { need, answers, doubt } = await poll(world.clock, judge, {
+      const {
+        now: latest,
+        need,
+        answers,
+        doubt,
+      } = await poll(world.clock, judge, {
         until: (found) => found.need?.isBehind !== true,
         every: seconds(1),
         attempts: 10,
@@ -302,19 +367,23 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
           uid: member.uid.value,
           revives: member.restartPolicy === 'always' || getsNewName,
           because,
+          unreadMemory: judgeUnreadMemory(latest, name, incident),
         },
       }
     },
     effect: 'restart',
+    raiseEffect: (target) => (listPossibleLosses(target) ? 'lose-data' : 'restart'),
+    losses: listPossibleLosses,
     startsNode: ({ member }) => member,
     aspects: ['members', 'partitions', 'registry', 'schemas'],
-    preview: ({ member, uid, because }, commands) => ({
-      sentence: `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
-      ...(uid === null
-        ? { outcome: `${member} serves again` }
-        : { changes: [`${member} serves no reads for a few seconds`] }),
-      commands: [uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS)],
-    }),
+    preview: (target, commands) => {
+      const { member, uid, because } = target
+      return {
+        sentence: `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
+        ...(uid === null ? { outcome: `${member} serves again` } : { changes: [describeRestartRisk(target)] }),
+        commands: [uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS)],
+      }
+    },
     act: async ({ change: { platform } }, { member: name, uid, revives }, signal) => {
       if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
       if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
@@ -345,7 +414,7 @@ export const checkRegistryServing = (now: Survey): StepProgress => {
   const silent = listSilentUrls(view)
   if (silent.length > 0) return { state: 'under-way', detail: `${silent.join(', ')} does not answer yet` }
   const problem = valueOrSafeChoice(findRegistryLeaderProblem(view), 'the leader of the registry could not be read')
-  if (problem === null) return { state: 'done', detail: `${view.instances.length} instances answer, one of them leads` }
+  if (problem === null) return { state: 'done', detail: describeServingInstances(view) }
   return { state: 'under-way', detail: problem }
 }
 
@@ -359,7 +428,10 @@ export const waitForRegistry = (id: string): Step =>
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15) },
     resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),
-    preview: ({ count }) => `wait until all ${count} instances answer and one of them leads`,
+    preview: ({ count }) =>
+      count === 1
+        ? 'wait until the instance answers and leads'
+        : `wait until all ${count} instances answer and one of them leads`,
     expect: withAllInstancesServing,
     done: checkRegistryServing,
   })

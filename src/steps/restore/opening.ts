@@ -12,7 +12,10 @@ import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { inspect, perform, type Step, waitFor } from '../../engine/step.ts'
 import { errorMessage, onKdrError } from '../../errors.ts'
 import { type ClientScope, describeRunningClients, listRunningReaders } from '../../judgement/guards/clients.ts'
+import { getRegistryView } from '../../judgement/schema-registry.ts'
+import { advise, kdr, spellCommands } from '../../model/advice.ts'
 import { isKnownFalse, toKnown } from '../../model/known.ts'
+import { DEFAULT_REGISTRY_TOPIC_AND_GROUP } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import { describeOpenedNames, type OpenedNames, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -167,6 +170,11 @@ const describeClosedConnect = (topics: readonly string[]) => ({
     'By resuming, you confirm that the workers are stopped',
 })
 
+const adviseOnRunningRegistry = (topic: string) =>
+  advise`The Schema Registry writes to ${topic}, and may have newer schemas than the backup in its memory.
+    Before you stop it, run ${kdr('schemas', 'export', 'FILE')}.
+    After this restore, run ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
+
 export const REQUIRE_TOPICS_OPEN_ID = 'require-topics-open'
 
 /** Builds the step that stops the run while a topic is not restored, and tells the operator which clients to stop. */
@@ -184,6 +192,7 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
       if (topics.length === 0) return closedConnect
 
       const now = await world.survey(['contents', 'rights'])
+      const schemasTopic = getRegistryView(now)?.topic ?? DEFAULT_REGISTRY_TOPIC_AND_GROUP.topic
       const explainUnrestored = (topic: string): string => {
         const { isFenced, why, principals } = fence.describe(now, topic)
         return compact([
@@ -206,6 +215,7 @@ export const requireTopicsOpen = ({ next }: ProgressTracker, { fence }: LiveClie
           closedConnect?.reason,
         ]).join('; '),
         action: compact([
+          topics.includes(schemasTopic) && spellCommands(adviseOnRunningRegistry(schemasTopic), world.selection),
           `Stop the producers of ${topics.length === 1 ? 'this topic' : 'these topics'}${readers.length === 0 ? '' : ', and these consumers'}. ` +
             'By resuming, you confirm that they are stopped. ' +
             'kdr then restores the old records, and appends those that it knows to come from clients',

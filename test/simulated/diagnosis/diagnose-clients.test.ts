@@ -131,7 +131,7 @@ describe('diagnosis of consumer groups', () => {
     expect(simulation.clock.now() - began).toBeLessThan(seconds(1))
     expect(summarize(view)).toEqual(['healthy'])
     expect(await readScreen(view)).toMatch(
-      /Impact: none.*nothing to repair. To check the applications: kdr verify application$/,
+      /Impact: none.*nothing to repair. No write was tested; to test: kdr recover$/,
     )
   })
 
@@ -459,6 +459,7 @@ describe('a broker that answers', () => {
     ['an error twice, long ago', [REFUSED, REFUSED], 180, false],
     ['warnings', Array(3).fill('WARN Unexpected error from /10.0.0.1'), 1, false],
     ['errors of an outage that is over', Array(3).fill('ERROR [RaftManager id=2] No leader'), 30, false],
+    ['errors of a past ZooKeeper outage', Array(3).fill('ERROR Unable to resolve address: zookeeper-1'), 30, false],
   ])('stays healthy after it has logged %s', async (_, lines, age, isShown) => {
     const simulation = await openCluster()
     log(simulation, ...lines)
@@ -468,6 +469,23 @@ describe('a broker that answers', () => {
     const screen = await readScreen(view)
     expect(screen.includes('Impact: none')).toBe(!isShown)
     expect(screen.includes('broker 2 keeps logging "Error processing append')).toBe(isShown)
+  })
+
+  it.each([
+    [12, 0, 'at-risk'],
+    [3, 0, 'healthy'],
+    [12, 15, 'healthy'],
+  ])('with a fetcher that has failed for %i s until %i s ago is %s', async (length, age, verdict) => {
+    const simulation = await openCluster()
+    for (let second = 0; second < length; second += 1) {
+      await simulation.clock.sleep(seconds(1))
+      log(
+        simulation,
+        'ERROR [ReplicaFetcher replicaId=2, leaderId=1, fetcherId=0] Error for partition orders-0 at offset 1',
+      )
+    }
+    await simulation.clock.sleep(seconds(age))
+    expect((await diagnose(simulation)).diagnosis.verdict).toBe(verdict)
   })
 
   it.each([

@@ -41,7 +41,7 @@ const expectCommandsToSelect = async (cluster: string, printed: unknown): Promis
     checked.add(`${cluster} ${line}`)
     const { args, options } = await parseCommand(words)
     expect(options.config, input).toBe(config)
-    if (words[0] === 'recover') validateScenarioFlags(resolveScenario(args[0] ?? ''), options as object)
+    if (words[0] === 'recover') validateScenarioFlags(args[0] ? resolveScenario(args[0]) : null, options as object)
     if (/^(recover|diagnose|doctor|runs resume)/.test(line)) expect(options, input).toMatchObject({ store, timeout })
     // A drill makes a cluster of its own, and would break one that it is given.
     if (words[0] === 'drill') {

@@ -260,12 +260,8 @@ it('refills a deleted _schemas topic from the memory of the instances, as kdr di
   for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
   await simulation.write.restore.deleteTopics(['_schemas'], NO_ABORT)
   const { instead } = diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, NO_ABORT))
-  expect(instead).toMatch(
-    /kdr schemas export FILE.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas FILE/,
-  )
+  expect(instead).toMatch(/kdr schemas export FILE.*kdr recover schema-registry --schemas FILE/)
   const { file } = await exportManifestFile(simulation)
-  const topic = { name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }
-  await simulation.write.restore.createTopics([topic], NO_ABORT)
   expect(await rehearse(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'ok' })
   const result = await executeRun(deps(simulation, { schemas: file }))
   expect(result.outcome, result.why).toBe('recovered')

@@ -205,7 +205,9 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
       await simulation.clock.sleep(15_000)
       const result = await executeRun((await depsFor(entry, simulation)).deps)
       expect(listViolations(simulation), fault).toEqual([])
-      if (result.outcome === 'refused') expect(effectsOf(simulation), `${fault}: ${result.why}`).toEqual([])
+      // The registry's recovery tests a write on its own subject before it refuses.
+      const changes = effectsOf(simulation).filter(({ target }) => !target.endsWith(' __kdr_canary_writes'))
+      if (result.outcome === 'refused') expect(changes, `${fault}: ${result.why}`).toEqual([])
     }
   })
 })

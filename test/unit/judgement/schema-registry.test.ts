@@ -65,7 +65,7 @@ it('prints the command that recreates a missing schemas topic', () => {
   }
   expect(registryDependencyGuard().check(gone, {})[0]).toMatchObject({
     guard: 'KAFKA',
-    instead: expect.stringContaining('--partitions 1 --config cleanup.policy=compact'),
+    instead: expect.stringContaining('kdr recover schema-registry --schemas FILE'),
   })
 })
 

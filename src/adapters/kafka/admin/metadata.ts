@@ -15,7 +15,7 @@ import {
   type TopicInfo,
   UNCLEAN_ELECTION_KEY,
 } from '../../../model/partitions.ts'
-import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
+import type { BrokerMetadata, MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
 import type { TopicListing } from '../../../ports/kafka-backup.ts'
 import {
   type ClusterClient,
@@ -423,6 +423,16 @@ export const readPartialMetadata = async (
     rows: answer.topics.flatMap(({ name, partitions }) => partitions.map((row) => toRow(name, row))),
     by,
   }
+}
+
+export const readBrokerMetadata = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  names: readonly string[] | null,
+  signal: AbortSignal,
+): Promise<BrokerMetadata> => {
+  const { brokers, topics } = await cluster.request(endpoint, 'read', Metadata, names, signal)
+  return { brokers: brokers.map(({ id }) => id), topics: topics.filter(isTopicReadable) }
 }
 
 /** Lists the named topics for a backup, or all topics if `names` is null. Throws `no-broker-answered`. */

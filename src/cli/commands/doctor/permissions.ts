@@ -44,6 +44,7 @@ type KafkaPortMethod = Exclude<
 const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> = {
   metadata: [['DESCRIBE', 'topics']],
   partialMetadata: [['DESCRIBE', 'topics']],
+  brokerMetadata: [['DESCRIBE', 'topics']],
   logDirs: [['DESCRIBE', 'cluster']],
   quorum: [['DESCRIBE', 'cluster']],
   // Reads the controllers' metadata log, as brokers do.

@@ -13,9 +13,11 @@ import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
+import { hasFailedWrite, type WriteTest } from '../../../model/write-test.ts'
 import type { OperationPorts } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { resume as resumeRun } from '../../../operations/resume.ts'
+import { verifyWrites } from '../../../operations/verify.ts'
 import { needsRunningServers } from '../../../operations/waiting-restore.ts'
 import {
   type DiagnosedState,
@@ -26,6 +28,7 @@ import {
   type RecoveryRequest,
   recoverUntilHealthy,
 } from '../../../scenarios/recovery-loop.ts'
+import { describeWriteTest } from '../../../steps/checks/write-test.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
 import { openBusyLine } from '../../output/progress.ts'
@@ -33,7 +36,8 @@ import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
 import { openOperationPorts } from '../../run/ports.ts'
 import { pickStartFlags, validateScenarioFlags } from '../../run/scenario.ts'
-import { watchRunHistory } from '../../run/team-history.ts'
+import { openRunHistory, watchRunHistory } from '../../run/team-history.ts'
+import { openVerifySession } from '../../run/verify-session.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
 import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
@@ -89,14 +93,34 @@ export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
 }
 
 /** Diagnoses the cluster. It opens the cluster again each time, because a recovery may have replaced its nodes. */
-const diagnose = async ({ invocation, style }: LoopSession): Promise<ViewedState> => {
+const diagnose = async ({ invocation, style }: LoopSession, writeTest?: WriteTest): Promise<ViewedState> => {
   const runs = await watchRunHistory(invocation, { quick: true })
   const view = await withWorld(invocation, 'read', (world) => {
     const busy = openBusyLine(invocation.terminal, style)
     busy.update(`diagnosing ${world.name}`)
-    return diagnoseOnce(world, invocation, runs, invocation.interruption.signal).finally(busy.close)
+    const observe: typeof world.observe = async (...request) => ({
+      ...(await world.observe(...request)),
+      ...omitUndefined({ writeTest }),
+    })
+    return diagnoseOnce({ ...world, observe }, invocation, runs, invocation.interruption.signal).finally(busy.close)
   }).finally(runs.close)
   return toDiagnosedState(view)
+}
+
+/** Tests writes. After a failure it diagnoses again, because the servers may have logged the cause only now. */
+const testClusterWrites = async (session: LoopSession, state: ViewedState): Promise<ViewedState> => {
+  const { invocation, ports, style } = session
+  const writeTest = await verifyWrites(
+    { survey: state.survey, readRuns: () => openRunHistory(invocation, { quick: true }) },
+    { ...ports, openSession: async (world) => openVerifySession(invocation, world, style) },
+  ).catch((error: unknown): WriteTest => {
+    // kdr writes only to a cluster that the operator has named, and only with a journal.
+    if (!(error instanceof KdrError && (error.exit === 'usage' || error.code === 'run-store-unwritable'))) throw error
+    return { kafka: { result: 'not-tested', detail: error.message }, registry: null }
+  })
+  return hasFailedWrite(writeTest)
+    ? diagnose(session, writeTest)
+    : toDiagnosedState({ ...state.view, survey: { ...state.survey, writeTest } })
 }
 
 const printNotes = ({ invocation: { terminal } }: LoopSession, ...lines: readonly Message[]): void => {
@@ -242,6 +266,9 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
   if (wasUseless || endsWithDiagnosis(result)) supersedeRunAdvice(session)
   if (lastAttempt !== undefined) print('')
   print(`${describeEnd(result)}${attempts.length > 1 ? ` (after ${attempts.length} runs)` : ''}.`)
+  const { writeTest } = state.survey
+  // The diagnosis below may have a failed write as its reason.
+  if (writeTest && state.diagnosis.because !== writeTest.kafka?.detail) print(...describeWriteTest(writeTest))
   // Print the loss of all runs, unless the last run has just printed the same.
   if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'} (all runs together)`)
@@ -304,6 +331,7 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
   let announcedVerdict = ''
   const result = await recoverUntilHealthy({
     diagnose: () => diagnose(session),
+    testWrites: (state) => testClusterWrites(session, state),
     run: (request, state) => runRecovery(session, request, state),
     wait: (duration, state) => {
       if (announcedVerdict !== state.diagnosis.verdict)
@@ -331,6 +359,7 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
       end,
       exitCode: EXIT_CODES[exit].code,
       loss: result.loss,
+      writeTest: state.survey.writeTest ?? null,
       ...(terminal.format === 'json' && { runs: documents }),
       diagnosis: toDiagnosisJson(state.view),
     })

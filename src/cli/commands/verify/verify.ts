@@ -4,7 +4,6 @@ import fs from 'node:fs'
 import { join } from 'node:path'
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../../../backup/format/json.ts'
-import { pick } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { explainUnreachable } from '../../../judgement/diagnosis/unreachable.ts'
@@ -13,8 +12,8 @@ import { advise, kdr, kdrNext, spellCommands } from '../../../model/advice.ts'
 import { toPlainWord } from '../../../model/evidence.ts'
 import { withChecksum } from '../../../model/formats/checksum.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
-import { onOpenWorld, type RunSession } from '../../../operations/ports.ts'
-import { NEVER_ASKED_APPROVER, type VerifyRequest, verify } from '../../../operations/verify.ts'
+import { onOpenWorld } from '../../../operations/ports.ts'
+import { type VerifyRequest, verify } from '../../../operations/verify.ts'
 import type { World } from '../../../operations/world.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
@@ -25,15 +24,13 @@ import { CLUSTER_FLAGS, parseIntervalFlag, STORE_FLAG, STREAMING_FORMATS } from 
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { toSafeFileName, writeOutputFile } from '../../output/atomic-file.ts'
 import { writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'
-import { openBusyLine } from '../../output/progress.ts'
-import { combineSinks } from '../../output/renderers.ts'
-import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
+import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { endIncident } from '../../run/incident.ts'
 import { openOperationPorts } from '../../run/ports.ts'
 import { readSchemasFlag } from '../../run/schemas-file.ts'
 import { openRunHistory } from '../../run/team-history.ts'
-import { loadCommandConfig } from '../../wiring/cluster-names.ts'
+import { openVerifySession } from '../../run/verify-session.ts'
 import { openClusterMetrics, withWorld } from '../../wiring/world.ts'
 import {
   computeVerificationKey,
@@ -179,29 +176,6 @@ const shouldSendLoad = ({ options }: VerifyInvocation, parts: readonly VerifyPar
   if (!parts.includes('performance')) return false
   if (parts.length === 1 || options.saveBaseline) return true
   return hasBaseline && options.watch === undefined
-}
-
-/** Returns a session that shows only a line of progress, which it removes at the end. */
-const openVerifySession = (invocation: Invocation, world: World, style: TextStyle): RunSession => {
-  const { terminal, interruption } = invocation
-  const busy = openBusyLine(terminal, style)
-  let title = ''
-  return {
-    events: combineSinks(interruption.watch, (event) => {
-      if (event.type === 'step.started') title = event.title
-      if (event.type === 'step.started') busy.update(title)
-      // Show detailed progress only at a terminal, because a log would get a line for every update.
-      else if (event.type === 'step.progress' && terminal.live) busy.update(`${title}: ${event.detail}`)
-    }),
-    connect: () => pick(terminal, ['redact', 'selection']),
-    openOperator: async () => ({
-      approver: NEVER_ASKED_APPROVER,
-      mode: 'scripted',
-      config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
-      clusterFlags: world.flags,
-    }),
-    close: () => busy.close(),
-  }
 }
 
 const WATCH_INTERVAL_MS: Millis = seconds(60)

@@ -1,8 +1,10 @@
 // Answers of old and new registries, from a mock. The contract tests cover the registry of the lab.
 import { createServer, type RequestListener } from 'node:http'
 import { connect } from 'node:net'
+import { Duplex } from 'node:stream'
 import { describe, expect, it } from 'vitest'
 import { openSchemaRegistry } from '../../../../src/adapters/schema-registry/open-registry.ts'
+import { ACCEPTED_BUT_SILENT } from '../../../../src/ports/services.ts'
 import { listenDuringTest } from '../../../helpers/local-server.ts'
 
 const asked: string[] = []
@@ -96,4 +98,14 @@ describe('errors and safeguards of the Schema Registry client', () => {
     await expect(registry.remove(at, 'orders-value', soon())).rejects.toMatchObject({ code: 'not-a-canary' })
     expect(asked).toEqual([])
   })
+})
+
+it('tells a silent server from one that has never accepted the connection', async () => {
+  const url = `http://127.0.0.1:${await listenDuringTest(createServer(() => {}))}`
+  const ask = (dial: (host: string, port: number) => Duplex, timeout: number) =>
+    openSchemaRegistry({ dial, ca: null, auth: null, timeout })
+      .mode(url, null, soon())
+      .catch(({ code, cause }) => [code, cause])
+  expect(await ask((host, port) => connect({ host, port }), 1000)).toEqual(['registry-silent', ACCEPTED_BUT_SILENT])
+  expect(await ask(() => new Duplex({ read() {}, write() {} }), 10)).toEqual(['registry-silent', undefined])
 })

@@ -1,0 +1,79 @@
+// Finds and restarts the instances of the Schema Registry that answer reads, but take no write. No survey shows them.
+
+import { compact, unique } from '../../collections.ts'
+import { createReceipt, type ForEachPart, forEach, type Receipt, SAMPLE_NAME, type Step } from '../../engine/step.ts'
+import { diagnoseRegistry, listLeaderFirst, type RegistryRestartNeed } from '../../judgement/schema-registry.ts'
+import { advise, adviseDoctor } from '../../model/advice.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { FIRST_WRITE_TEST_ID, type WriteTest } from '../../model/write-test.ts'
+import { testWrites } from '../checks/write-test.ts'
+import type { RegistryDecision } from './assess.ts'
+import { resolveRecoverableRegistry } from './recoverable.ts'
+import { buildRestartStep } from './restart.ts'
+
+/** Builds the test that comes before the first decision. It has nothing to do if a survey shows a failure. */
+export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
+  testWrites({
+    id: FIRST_WRITE_TEST_ID,
+    of: 'registry',
+    receipt,
+    select: (now, world) => {
+      const found = resolveRecoverableRegistry(now, world.diagnose(now))
+      const { holds, because } = diagnoseRegistry(now)
+      if ('blocked' in found || holds === true) return { nothing: 'kdr tests writes after the repair' }
+      if ('unknown' in found) return found
+      return holds === null
+        ? { unknown: advise`kdr cannot tell whether the registry fails: ${because}`, hint: adviseDoctor() }
+        : listLeaderFirst(now)
+    },
+  })
+
+const testAndRestart = (name: string, incident: RegistryDecision): readonly Step[] => {
+  const receipt = createReceipt<WriteTest>()
+  /** The start of the node that was tested. The result says nothing about a later one. */
+  let testedUid: string | null = null
+  const listOwn = (now: Survey) => listLeaderFirst(now).filter(({ member }) => member === name)
+
+  const test = testWrites({
+    id: 'test-instance-writes',
+    of: 'registry',
+    receipt,
+    select: (now) => {
+      if (!hasFacts(now, 'members', 'registry')) return explainUnread(now, 'members', 'registry')
+      const uid = findNodeByName(now, name)?.uid
+      if (uid === undefined || listOwn(now).length === 0) return { nothing: `${name} was replaced` }
+      if (!uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${uid.why}` }
+      testedUid = uid.value
+      return listOwn(now)
+    },
+  })
+
+  const listNeeds = (now: Survey): readonly RegistryRestartNeed[] => {
+    const { value } = receipt
+    const member = findNodeByName(now, name)
+    // A plan has no result of this test, and goes by the first one.
+    const hasFailed = value
+      ? value.registry?.result === 'failed' && value.kafka?.result !== 'failed'
+      : incident.value().unwritable === name
+    if (!hasFailed || member === undefined || (value && member.uid.known && member.uid.value !== testedUid)) return []
+    return listOwn(now).map((instance) => ({ instance, member, because: 'the instance takes no write' }))
+  }
+  return [test, buildRestartStep('restart-unwritable', name, incident, listNeeds)]
+}
+
+/** Tests each instance, and restarts it if it fails. The leader comes first, because its restart may heal the others. */
+export const restartUnwritableInstances = (incident: RegistryDecision): ForEachPart =>
+  forEach({
+    id: 'restart-unwritable-rolling',
+    title: 'Each instance that takes no write, one at a time',
+    sample: () => testAndRestart(SAMPLE_NAME, incident),
+    readsSurvey: true,
+    items: (now) => {
+      // A pod that has come back under a new name is not restarted again.
+      const members = incident.valueOrNull()?.members ?? []
+      return unique([...compact(listLeaderFirst(now).map(({ member }) => member)), ...members])
+        .filter((name) => members.includes(name))
+        .map((name) => ({ key: name, title: name, parts: testAndRestart(name, incident) }))
+    },
+  })

@@ -1,0 +1,34 @@
+// The comparison of each broker's metadata with the other servers. Simulated brokers share one view, so a test bends it.
+import { describe, expect, it } from 'vitest'
+import { DIAGNOSIS_ASPECTS } from '../../../src/model/survey.ts'
+import type { BrokerMetadata } from '../../../src/ports/kafka.ts'
+import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { createSurveyTaker } from '../../../src/survey/observe.ts'
+import { seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { openSimulation } from '../harness.ts'
+
+type Topics = BrokerMetadata['topics']
+const withoutOrders = (topics: Topics): Topics => topics.filter(({ name }) => name !== 'orders')
+const withOldLeader = (topics: Topics): Topics =>
+  topics.map((each) => ({ ...each, partitions: each.partitions.map((row) => ({ ...row, leader: 9 })) }))
+
+describe('a KRaft broker with other metadata', () => {
+  it.each([
+    ['lacks a topic', withoutOrders, 60, /topic orders: broker 3 has nothing, but broker 1 has 1 partition/],
+    ['has another leader', withOldLeader, 60, /orders-0: broker 3 has leader 9/],
+    ['lacks a topic for a moment', withoutOrders, 2, /all 3 brokers are up/],
+  ])('%s', async (_, bend, length, because) => {
+    const { ports, endpoints, clock } = openSimulation({ mode: 'kraft', topics: [{ name: 'orders', partitions: 1 }] })
+    const until = clock.now() + seconds(length)
+    const brokerMetadata = async (endpoint: string): Promise<BrokerMetadata> => {
+      const { brokers, partitions } = await ports.kafka.metadata(NO_ABORT)
+      const topics = partitions.topics.map((each) => ({ ...each, partitions: [...partitions.rowsOf(each.name)] }))
+      const isBent = endpoint === endpoints[2] && clock.now() < until
+      return { brokers: brokers.map(({ id }) => id), topics: isBent ? bend(topics) : topics }
+    }
+    const kafka = { ...ports.kafka, brokerMetadata }
+    const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: seconds(8) })
+    expect(diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)).because).toMatch(because)
+  })
+})

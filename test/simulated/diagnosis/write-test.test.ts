@@ -1,0 +1,82 @@
+// The write test with which `kdr recover` ends on a cluster that looks healthy.
+import { expect, it } from 'vitest'
+import type { ErrorCode } from '../../../src/error-codes.ts'
+import type { SchemaVersion } from '../../../src/model/schema-registry.ts'
+import { encodeSchemaTombstone } from '../../../src/model/schemas/records.ts'
+import type { KafkaProbe } from '../../../src/ports/kafka.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { registerSampleSchemas } from '../../helpers/sample-schemas.ts'
+import { useCommandLine } from '../command-line.ts'
+import { REGISTRY_URLS } from '../registry-setup.ts'
+
+const openCommandLine = useCommandLine()
+
+const stage = () => {
+  const { kdr, deploy } = openCommandLine()
+  const topics = [
+    { name: '__consumer_offsets', partitions: 5 },
+    { name: '__kdr_orders', partitions: 3 },
+  ]
+  const cluster = deploy({ registries: 2, topics })
+  const run = async (code: number, line: string) => {
+    const result = await kdr(line)
+    expect(result.code, result.text).toBe(code)
+    return result.text
+  }
+  /** The command line has its own copy of the modules, and so of this class. */
+  const refuse = async (request: keyof KafkaProbe, code: ErrorCode) => {
+    const { KdrError } = await import('../../../src/errors.ts')
+    Object.assign(cluster.write.probe, { [request]: () => Promise.reject(new KdrError(code, { code })) })
+  }
+  const listTopics = async () =>
+    (await cluster.ports.kafka.metadata(NO_ABORT)).partitions.topics.map(({ name }) => name)
+  return { cluster, run, refuse, listTopics }
+}
+
+it('writes through every broker and instance, but not in a dry run, and leaves nothing', async () => {
+  const { cluster, run, listTopics } = stage()
+  const before = await listTopics()
+  expect(await run(0, 'recover --dry-run')).toContain('No write was tested; to test: kdr recover')
+  expect(await run(0, 'recover')).toMatch(/is healthy.*came back from 3 brokers.*setting was written/)
+  expect(await listTopics()).toEqual(before)
+  expect(await cluster.ports.registry.config(REGISTRY_URLS[0], '__kdr_canary_writes', NO_ABORT)).toBeNull()
+})
+
+it.each([
+  ['produce', 'kafka-request-timed-out', 5, /NOT RECOVERED.*test write with acks=all failed/],
+  ['produce', 'kafka-topic-authorization-failed', 0, /writes were not tested/],
+  ['createTopic', 'kafka-policy-violation', 0, /writes were not tested/],
+  ['deleteTopic', 'kafka-topic-deletion-disabled', 0, /writes were not tested/],
+] as const)('exits after %s has met %s with %i', async (request, code, exit, text) => {
+  const { run, refuse, listTopics } = stage()
+  const before = await listTopics()
+  await refuse(request, code)
+  expect(await run(exit, 'recover')).toMatch(text)
+  expect(await listTopics()).toEqual(before)
+})
+
+it('recovers a registry that takes no write', async () => {
+  const { cluster, run } = stage()
+  await cluster.faults.inject('kill-registry-reader', {}, NO_ABORT)
+  expect(await run(0, 'recover --allow restart')).toMatch(/takes no write.*RECOVERED and verified.*is healthy/)
+})
+
+it('names a deleted schema only while records use it, also if a newer backup lacks it', async () => {
+  const {
+    cluster: { write },
+    run,
+  } = stage()
+  await registerSampleSchemas(write.registry, write.probe, REGISTRY_URLS[0], NO_ABORT)
+  const [backup] = /full_backup_\w+/.exec(await run(0, 'backup create')) ?? []
+  const remove = (subject: string) =>
+    write.kafka.append(
+      { topic: '_schemas', partition: 0 },
+      [encodeSchemaTombstone({ subject, version: 1 } as SchemaVersion)],
+      NO_ABORT,
+    )
+  await remove('basket')
+  await run(0, 'diagnose --check')
+  await remove('__kdr_orders-value')
+  await run(0, 'backup create')
+  expect(await run(5, 'recover')).toMatch(new RegExp(`records of __kdr_orders do not decode.*--backup ${backup}`))
+})

@@ -198,7 +198,10 @@ const wireRestore = (
       liftLeftoverFence('lift-fence', (world) => advanceAllToVerified(world).usable),
       openTopics(main, advanceAllToVerified),
     ],
-    report: [reportRestore(restore, stages.groups, comparison), noteFinishedRestore(restore, openStore).step],
+    report: [
+      reportRestore(restore, stages.groups, comparison),
+      noteFinishedRestore(restore, comparison, openStore).step,
+    ],
   }
   return { plan: restore.plan, tasks }
 }

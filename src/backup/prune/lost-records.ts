@@ -36,7 +36,7 @@ const findUnnotedHolds = async (
 ): Promise<readonly LossHold[]> => {
   const mentionedAt = new Map(
     notes
-      .filter(({ kind }) => kind === 'truncated' || kind === 'restored')
+      .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
       .sort((one, other) => one.lastSeenAt - other.lastSeenAt)
       .flatMap((note) => (note.truncation ?? note).topics.map(({ name }) => [name, note.lastSeenAt] as const)),
   )

@@ -28,7 +28,8 @@ export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): Lo
   if (reasons.includes('accepted') || settling.some(({ kind }) => kind === 'accepted')) return 'accepted'
 
   const lost = loss.truncation && new Set(loss.truncation.topics.map(({ name }) => name))
-  const isWhole = ({ restore }: ResetNote) => !restore?.pending.some((topic) => lost?.has(topic) ?? true)
+  const isWhole = ({ restore, lacking = [] }: ResetNote) =>
+    lacking.length === 0 && !restore?.pending.some((topic) => lost?.has(topic) ?? true)
   if (reasons.includes('restored') || settling.some(isWhole)) return 'restored'
   return reasons.length + settling.length > 0 ? 'explained' : 'open'
 }

@@ -55,6 +55,8 @@ const noteSchema = v.object({
   topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()), end: v.optional(v.number()) })),
   /** Set if the restore itself wrote the note. `pending` has the topics whose records it has left for later. */
   restore: v.optional(v.object({ backedUpAt: v.number(), pending: v.array(v.string()) })),
+  /** The topics that lack records of the backup although the restore has finished. */
+  lacking: v.optional(v.array(v.string())),
   /** `backup` has the lost records. It has `filled` topics with records. */
   truncation: v.optional(v.object({ backup: v.string(), filled: v.number(), topics: v.array(shrunkenTopicSchema) })),
   /** Names the settled note by its time. */

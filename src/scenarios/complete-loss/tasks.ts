@@ -212,7 +212,7 @@ const wireRestore = (
   const { main, result } = stages
   const quotas = restoreQuotas(restore)
   const comparison = createRestoreComparison(result, stages.groups, { isRebuild: true })
-  const restoreNote = noteFinishedRestore(result, openStore)
+  const restoreNote = noteFinishedRestore(result, comparison, openStore)
 
   const openStage = (stage: WatchedStage) => [
     stage.verified.step,

@@ -15,6 +15,7 @@ import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, parseInstant, seconds } from '../../units.ts'
+import type { RestoreComparison } from './comparison.ts'
 import { findTargetExtent, openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
 
 export type StoreOpener = () => Promise<{ readonly store: BackupStore }>
@@ -103,7 +104,11 @@ const resolveFinishedRestore = async (
 }
 
 /** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
-export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpener | undefined) => {
+export const noteFinishedRestore = (
+  restore: RestoreContext,
+  comparison: RestoreComparison,
+  openStore: StoreOpener | undefined,
+) => {
   /** `obstacle` says why this restore has not ended the pause of kdr protect. */
   type Result = { readonly obstacle: string | null }
   const receipt = createReceipt<Result>()
@@ -126,6 +131,7 @@ export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpe
         : 'leave the backup store unchanged, because kdr could not look for an earlier restore',
     act: async (world, { pending, topics, clusterId, formerClusterId, unread }, stepSignal) => {
       if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
+      const { lacking } = await comparison.getLatest(world)
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
       const note: RestoreNote = {
         kind: 'restored',
@@ -136,6 +142,7 @@ export const noteFinishedRestore = (restore: RestoreContext, openStore: StoreOpe
         clusterId,
         topics: [...topics],
         restore: { backedUpAt, pending: [...pending] },
+        ...(lacking.length > 0 && { lacking: [...lacking] }),
       }
       const write = async (store: BackupStore, signal: AbortSignal) => {
         // A resume must not date the note after a later loss.

@@ -7,7 +7,7 @@ import * as v from 'valibot'
 import { afterAll, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
-import { hasOpenNote, readResetNotes, readRestoreNotes } from '../../src/backup/resets/notes.ts'
+import { hasOpenNote, readAllNotes, readRestoreNotes, selectClusterNotes } from '../../src/backup/resets/notes.ts'
 import { readRestoreRun } from '../../src/backup/restore/restore-run.ts'
 import { type LoadMarkerStore, listShardedLoads, readLoadPlan } from '../../src/backup/restore/shard-markers.ts'
 import { readSavedLocation, sightingSchema } from '../../src/backup/saved-location.ts'
@@ -64,7 +64,7 @@ it('finds the id of a restored topic in the journal and in the note of the resto
 })
 
 it('takes a noticed reset for settled once it is accepted', async () => {
-  const notes = await readResetNotes(store, { clusterId: CLUSTER_ID, topics: [] }, NO_ABORT)
+  const notes = selectClusterNotes(await readAllNotes(store, NO_ABORT), { clusterId: CLUSTER_ID, topics: [] })
   expect([hasOpenNote(notes.filter(({ kind }) => kind !== 'accepted')), hasOpenNote(notes)]).toEqual([true, false])
 })
 

@@ -85,9 +85,6 @@ export const selectClusterNotes = (notes: readonly ResetNote[], cluster: Cluster
     (note) => note.clusterId === cluster.clusterId && (note.kind !== 'restored' || sharesTopic(note, cluster)),
   )
 
-export const readResetNotes = async (store: BackupStoreReader, cluster: ClusterIds, signal: AbortSignal) =>
-  selectClusterNotes(await readAllNotes(store, signal), cluster)
-
 export type RestoreNote = ResetNote & { readonly restore: NonNullable<ResetNote['restore']> }
 
 /** Selects the notes of the finished restores into the cluster with these ids, newest first. */

@@ -65,7 +65,7 @@ export const startOtherServices = (): Step => {
       return {
         state: 'done',
         detail: `${plural(names.length - errors.size, 'service')} started${failures}`,
-        warning: errors.size > 0 && { toDo: 'start the remaining services' },
+        warning: errors.size > 0 && 'followed-up',
       }
     }),
   })

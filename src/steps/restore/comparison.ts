@@ -32,6 +32,7 @@ import {
 } from './differences.ts'
 import { listPastRestores } from './earlier-restores.ts'
 import { listMendingFollowUps, listUserItems, mendFromBackup } from './mend-missing.ts'
+import { listPlannedTopics } from './plan-views.ts'
 
 interface ComparisonResult {
   readonly shortfalls: readonly Shortfall[]
@@ -39,7 +40,7 @@ interface ComparisonResult {
   /** The parts that kdr could not compare, each with the reason. */
   readonly uncompared: readonly string[]
   readonly notRestored: readonly NotRestoredItem[]
-  /** The topics that lack records of the backup. */
+  /** The topics that lack records of the backup, or whose records kdr could not count. */
   readonly lacking: readonly string[]
 }
 
@@ -94,6 +95,7 @@ const toResult = (
   const [missing, unread] = [items.get('missing') ?? [], uncompared.get('missing') ?? []]
   const wanted = [...missing, ...(items.get('to-do') ?? [])]
   const isLoaded = (topic: string) => loaded.has(topic)
+  const short = selectMissing(missing, 'topic', 'partitions', 'records').map(({ topic }) => topic)
   const doubts = describeUncompared(unread.filter((part) => facts.isRebuild || !isRebuiltOnly(part)))
   return {
     shortfalls: [
@@ -123,18 +125,18 @@ const toResult = (
       ...listReportItems(facts, wanted, MISSING_REASON),
       ...listReportItems(facts, items.get('not-requested'), PARTIAL_REASON),
     ],
-    lacking: unique(selectMissing(missing, 'topic', 'partitions', 'records').map(({ topic }) => topic)).filter(
-      isLoaded,
-    ),
+    lacking: unread.some(({ kind }) => kind === 'topic' || kind === 'records')
+      ? [...loaded]
+      : unique(short).filter(isLoaded),
   }
 }
 
-const toFailedResult = (why: string): ComparisonResult => ({
+const toFailedResult = (restore: RestoreContext, why: string): ComparisonResult => ({
   shortfalls: [shortfall('doubt', `not compared with the backup: ${why}`)],
   followUps: [],
   uncompared: [],
   notRestored: [],
-  lacking: [],
+  lacking: listPlannedTopics(restore),
 })
 
 const surveyInventory = (world: ReadWorld): Promise<Survey> =>
@@ -205,7 +207,7 @@ export const createRestoreComparison = (
     const polling = poll(world.clock, attempt, { ...CONFIRMATION, until: ({ isFinal }) => isFinal, signal })
     latest = await polling.then(
       ({ result }) => result,
-      onRefusal(signal, (error) => toFailedResult(errorMessage(error))),
+      onRefusal(signal, (error) => toFailedResult(restore, errorMessage(error))),
     )
     return latest
   }

@@ -1,5 +1,6 @@
 // A restore or a rebuild loses one thing of each kind, through the cluster or through its own plan. None may end well.
 import { describe, expect, it } from 'vitest'
+import { readAllNotes } from '../../../src/backup/resets/notes.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import type { RestorePlan } from '../../../src/backup/restore/plan.ts'
 import type { RunDeps } from '../../../src/engine/interaction.ts'
@@ -214,6 +215,12 @@ it('raises no alarm for what clients and retention change after the opening', as
     },
   })
   expect(exit, why).toBe('ok')
+})
+
+it('tells the prune which topics lack records, in the note that lets the backups continue', async () => {
+  const staged = await stageRebuild()
+  await run(staged, FORGET_RECORDS)
+  expect(await readAllNotes(staged.store, NO_ABORT)).toMatchObject([{ restore: { pending: [] }, lacking: ['people'] }])
 })
 
 it('asks for no user after the restore of one topic', async () => {

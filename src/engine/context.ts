@@ -12,8 +12,8 @@ import { errorMessage, hasCode } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
-import { type Known, known, unknown } from '../model/known.ts'
-import { isNodeDown, type TargetIdentity } from '../model/node.ts'
+import { type Known, known, unknown, valueForDisplay } from '../model/known.ts'
+import { isNodeDown, isScaleDownLeftover, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
@@ -22,7 +22,7 @@ import type { Clock } from '../ports/clock.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
-import { type Instant, type Millis, seconds } from '../units.ts'
+import { formatInstant, type Instant, type Millis, seconds } from '../units.ts'
 import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
@@ -84,6 +84,13 @@ const isEveryBrokerDown = (members: Survey['members']): boolean => {
   return brokers.length > 0 && brokers.every(isNodeDown)
 }
 
+const listStopTimes = (members: Survey['members']): Pick<ClusterSample, 'stoppedAt'> => {
+  const times = valueForDisplay(members, []).flatMap((node) =>
+    node.stoppedAt === undefined || isScaleDownLeftover(node) ? [] : [[node.name, formatInstant(node.stoppedAt)]],
+  )
+  return times.length === 0 ? {} : { stoppedAt: Object.fromEntries(times) }
+}
+
 export type ClusterSampler = ReturnType<typeof createSampler>
 
 /**
@@ -97,12 +104,15 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
   // This initial value lacks `outage`, so the first survey is always journalled, even if it shows no numbers.
   let recorded = JSON.stringify(sample)
   let nextRecordAt = Number.NEGATIVE_INFINITY
+  let hasSeenNodes = false
+  let stopTimes: ReturnType<typeof listStopTimes> = {}
   const flush = (): void => {
     const text = JSON.stringify(sample)
-    if (text === recorded) return
+    if (text === recorded && stopTimes.stoppedAt === undefined) return
     recorded = text
     try {
-      record({ type: 'cluster.sampled', ...sample })
+      record({ type: 'cluster.sampled', ...sample, ...stopTimes })
+      stopTimes = {}
     } catch {
       // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
     }
@@ -122,6 +132,9 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       const outage = previous?.members === members ? sample.outage === true && !hasAnswered : isEveryBrokerDown(members)
       sample = { ...counted, consumerLag, outage }
       previous = { partitions, rights, contents, members }
+      // Only the first sight of the nodes shows the failure. Later, kdr may have stopped a node itself.
+      if (!hasSeenNodes) stopTimes = listStopTimes(members)
+      hasSeenNodes ||= members.known
 
       const sampledAt = clock.now()
       if (sampledAt < nextRecordAt) return

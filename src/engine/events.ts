@@ -275,6 +275,8 @@ type DurableEntry<Word> =
       readonly consumerLag: number | null
       /** The platform runs no broker. An older kdr does not write it. */
       readonly outage?: boolean
+      /** In the first sample of a process: when each stopped node ended, by name, as far as the platform knows it. */
+      readonly stoppedAt?: Readonly<Record<string, string>>
     }
   /** Written once for each percentage of the RTO at which kdr escalates. The time is measured like `rtoSeconds`. */
   | {

@@ -83,7 +83,7 @@ const readRecovery = (store: RunStore, run: string, isOwn: ClusterTest): readonl
 const getLastActivity = ({ lines }: IncidentRun): Instant => parseInstant(lines.at(-1)?.at ?? '')
 
 /** Lists the earlier runs that this run has recorded as part of its incident. */
-const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
+export const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
   lines.flatMap((line) => ('earlierRuns' in line ? (line.earlierRuns ?? []) : []))
 
 const hasEndedIncident = ({ lines }: IncidentRun): boolean =>

@@ -97,6 +97,7 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   return compact([
     report.cause.text !== null && ['What failed', report.cause.text],
     cluster,
+    report.failedAt !== null && ['First node stopped', formatUtcTimestamp(report.failedAt)],
     ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
     ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
     ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],
@@ -111,7 +112,7 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
       `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`,
     ],
     loss !== null && ['Records lost', describeRpo(loss)],
-    earlier !== null && ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
+    earlier !== null && ['Earlier recoveries', describeEarlierRuns(earlier.runs, 'run')],
     earlier !== null && ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
     ['Run', report.run],
   ])

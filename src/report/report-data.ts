@@ -100,6 +100,8 @@ export interface IncidentReport {
   readonly missing: readonly string[]
   /** The time of the first alert as the operator gave it, or null if it was not given. */
   readonly detectedAt: string | null
+  /** When the first node of the incident stopped, if the platform knows it. */
+  readonly failedAt: string | null
   readonly startedAt: string | null
   readonly resolvedAt: string | null
   /** How much of the time target the run has used. */

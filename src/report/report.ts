@@ -15,7 +15,8 @@ import { formatLeftChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
 import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
-import { formatInstant, type Instant, parseInstant, plural } from '../units.ts'
+import { formatInstant, type Instant, plural } from '../units.ts'
+import { buildIncidentTimeline, listNodeStops } from './incident-timeline.ts'
 import {
   capitalizeSentence,
   describeStepFailure,
@@ -39,10 +40,9 @@ import {
   type ReportLoss,
   type RtoUsage,
   sumSpanSeconds,
-  type TimelineEntry,
 } from './report-data.ts'
 import { listSamples } from './samples.ts'
-import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions } from './timeline.ts'
+import { computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions } from './timeline.ts'
 
 type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
 
@@ -175,6 +175,8 @@ interface ReportRequest extends JournalContents {
   /** The time of the first alert, which only people know. */
   readonly detected: Instant | null
   readonly earlier: IncidentReport['earlier']
+  /** The journals of the earlier runs for the same failure. */
+  readonly incidentRuns?: readonly JournalContents['lines'][]
   /** What to do now, with its command; null: nothing. */
   readonly next: string | null
   /** For the commands that the report advises. */
@@ -262,21 +264,6 @@ const describeLoss = (
   return ['declined', 'refused'].includes(finished.outcome) ? null : 'kdr cannot tell whether records were lost.'
 }
 
-/** Adds the first alert to the timeline, if people have given its time. */
-const insertFirstAlert = (
-  entries: readonly TimelineEntry[],
-  detected: Instant | null,
-  startedAt: string | undefined,
-): readonly TimelineEntry[] => {
-  if (detected === null || startedAt === undefined) return entries
-  const alert = {
-    at: formatInstant(detected),
-    seconds: (detected - parseInstant(startedAt)) / 1000,
-    text: 'The first alert came',
-  }
-  return [...entries, alert].sort((one, other) => one.seconds - other.seconds)
-}
-
 /**
  * Finds when the recovery was verified. A resume repeats the verification, so this takes the one that is nearest to the
  * end of the measured recovery time.
@@ -304,7 +291,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished)
       ? { ...given, finished: null }
       : given
-  const { lines, run, finished, detected, earlier, next } = request
+  const { lines, run, finished, detected, earlier, next, incidentRuns = [] } = request
   const started = lines.find(isLineType('run.started'))
   const kind = started === undefined ? null : getRunKind(started)
   const caveats = finished === null ? [] : listRunCaveats(lines, finished)
@@ -328,13 +315,14 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     caveats,
     verdict: finished?.verdict ?? null,
     missing: listJournalGaps(request),
+    failedAt: listNodeStops([...incidentRuns, lines])[0]?.at ?? null,
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
     resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,
     budget,
     loss,
     earlier,
-    timeline: insertFirstAlert(buildTimeline(lines), detected, started?.at),
+    timeline: buildIncidentTimeline(lines, incidentRuns, detected),
     phases: computePhaseTimes(lines),
     steps: computeStepTimes(lines),
     stoppedAt: findCurrentStep(lines) ?? null,

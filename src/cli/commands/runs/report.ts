@@ -2,13 +2,13 @@
 // file.
 import { formatResumeWithLock } from '../../../backup/runs/sharing.ts'
 import { adviseAfterAbandonment } from '../../../engine/abandonment.ts'
+import { listJoinedRuns } from '../../../engine/incident.ts'
 import { mapStrings } from '../../../engine/journal-values.ts'
 import { readAdvice } from '../../../engine/old-journals.ts'
 import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
 import { advise, advisesCommand, kdr, type Message, spellCommands } from '../../../model/advice.ts'
 import { formatResumeCommand } from '../../../operations/resume-command.ts'
-import type { RunStore } from '../../../ports/run-store.ts'
 import {
   chooseRunToReport,
   describeUnreadableRun,
@@ -58,9 +58,9 @@ const formatNextAction = (summary: RunSummary): Message | null => {
 }
 
 /** Summarises the runs and drills of the same scenario that ended before this one began. */
-const summariseEarlierRuns = (store: RunStore, { run, started }: RunSummary) => {
+const summariseEarlierRuns = (all: readonly RunSummary[], { run, started }: RunSummary) => {
   if (started === null || !hasObjectives(getRunKind(started))) return null
-  const past = listRunSummaries(store)
+  const past = all
     .filter((other) => other.run !== run && other.finished !== null && other.finished.at <= started.at)
     .flatMap(toPastRuns)
   return {
@@ -74,11 +74,13 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { html: file, detected = null } = options
   const { store } = await openRunHistory(invocation)
   const summary = adoptClusterOfRun(invocation, chooseRunToReport(store, args[0], invocation.globals.cluster))
+  const [all, joined] = [listRunSummaries(store), listJoinedRuns(summary)]
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),
     detected,
-    earlier: summariseEarlierRuns(store, summary),
+    earlier: summariseEarlierRuns(all, summary),
+    incidentRuns: all.flatMap(({ run: id, lines }) => (joined.includes(id) ? [lines] : [])),
     next: spellCommands(formatNextAction(summary), terminal.selection),
     selection: terminal.selection,
   })

@@ -1,0 +1,29 @@
+// The report of a run tells the whole incident.
+import { expect, it } from 'vitest'
+import { formatInstant, minutes } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { useCommandLine } from '../command-line.ts'
+
+const openCommandLine = useCommandLine()
+
+it('begins with the stop of the broker, and includes a run that changed nothing', async () => {
+  const { kdr, deploy } = openCommandLine()
+  const { ports, faults } = deploy()
+  await faults.inject('kill-broker', {}, NO_ABORT)
+  const [stoppedAt, { members }] = [ports.clock.now(), ports.platform]
+  const withStopTimes: typeof members = async (...args) =>
+    (await members(...args)).map((node) =>
+      node.state.known && node.state.value === 'stopped' ? { ...node, stoppedAt } : node,
+    )
+  Object.assign(ports.platform, { members: withStopTimes })
+  await ports.clock.sleep(minutes(2))
+  expect((await kdr('recover single-broker')).code).toBe(4)
+  expect((await kdr('recover single-broker --allow restart,change')).code).toBe(0)
+
+  const { failedAt, timeline } = JSON.parse((await kdr('runs report -o json')).out)
+  expect(failedAt).toBe(formatInstant(stoppedAt))
+  expect(timeline[0].seconds).toBeLessThanOrEqual(-120)
+  expect(timeline.map(({ text }: { text: string }) => text).join('\n')).toMatch(
+    /^kafka\d stopped\nEarlier run: .*started kdr.*\n(Earlier run: .*\n)+(?!Earlier).*started kdr/,
+  )
+})

@@ -36,6 +36,15 @@ const changeSettings = (nodes: readonly ProcessNode[], change: (text: string) =>
   }
 }
 
+/**
+ * A controller that has lost the last election still has its vote for itself. Without a list of voters it then exits at
+ * its start, which is another outage.
+ */
+const forgetVote = (controller: ProcessNode): void => {
+  const file = path.join(getDataDir(controller), '__cluster_metadata-0', 'quorum-state')
+  writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), votedId: -1 }))
+}
+
 const run = async (args: readonly string[], exit: number | readonly number[]): Promise<string> =>
   flattenOutput(expectExit(await lab.sandbox.kdr([...args, ...CLUSTER, ...grantRecovery(NAME)]), exit))
 
@@ -65,6 +74,7 @@ describe('controllers that run but elect no leader', () => {
   it('get their own diagnosis, and no recovery waits for them', async () => {
     const [controllers, broker] = [listNodes(/^ctl/), listNodes(/^kafka1/)]
     await kill(listNodes(/./))
+    for (const controller of controllers) forgetVote(controller)
     const restoreSettings = changeSettings([...controllers, ...broker], (text) =>
       text.replace(
         /^controller\.quorum\.voters=(.*)/m,

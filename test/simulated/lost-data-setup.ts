@@ -10,7 +10,7 @@ type CommandLine = ReturnType<ReturnType<typeof useCommandLine>>
 export type Cluster = ReturnType<CommandLine['deploy']>
 
 export const TOPICS = ['orders', 'payments', 'people']
-export const OFFSETS_TOPIC = { name: '__consumer_offsets', partitions: 1 }
+const OFFSETS_TOPIC = { name: '__consumer_offsets', partitions: 1 }
 export const ACL = parseAcl('ALLOW User:payroll READ TOPIC people')
 export const TOPIC_CONFIGS = { 'max.message.bytes': '2000000' }
 

@@ -437,7 +437,7 @@ const hasTinyBatches = (run: readonly StoredSegment[]): boolean => {
 }
 
 /** Returns whether kdr must re-encode batches of a partition. `dense` is false if some offsets have no record. */
-const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
+export const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
   !dense || joinSmallSegments(segments).some(hasTinyBatches)
 
 /**

@@ -22,6 +22,7 @@ import { type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
+import { needsReencoding } from './batch-feed.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
 import { MAX_FILLED_OFFSETS, type PartitionCost, planCosts, type RestoreCostInput } from './costs.ts'
 import type { RestoreForecast } from './forecast.ts'
@@ -410,6 +411,12 @@ const planTopic = (
         'with LogAppendTime, the broker would replace the timestamps',
     })
 
+  const timestampType = source.configs?.['message.timestamp.type'] ?? defaults?.get('log.message.timestamp.type')
+  const isEncodedAgain =
+    input.options.toTime !== null ||
+    timestampType === 'LogAppendTime' ||
+    (input.partitions.get(source.name) ?? []).some(({ stored }) => needsReencoding(stored))
+
   return {
     topic: source.name,
     target: name,
@@ -418,7 +425,7 @@ const planTopic = (
     was,
     replaces: was === 'replace' || was === 'written' ? (input.ids.get(name) ?? null) : null,
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
-    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults),
+    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults, isEncodedAgain),
     final: fitted?.final ?? final.configs,
   }
 }

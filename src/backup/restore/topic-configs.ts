@@ -158,16 +158,20 @@ export const MIN_LOAD_MESSAGE_BYTES = 2 * DEFAULT_MAX_MESSAGE_BYTES
 /** A batch of this size would have to grow 256 times to exceed `MIN_LOAD_MESSAGE_BYTES`. */
 const HARMLESS_BATCH_BYTES = 8 * KIB
 
-/** Returns the settings during the load, which override the final ones. */
+/**
+ * Returns the settings during the load, which override the final ones. `isEncodedAgain` says whether kdr may encode
+ * batches of the topic again. Only then does it need the high size limit, which a policy of the brokers may refuse.
+ */
 export const buildLoadModeConfigs = (
   final: TopicConfigValues,
   largestBatch: number,
   defaults: BrokerConfigDefaults,
+  isEncodedAgain = true,
 ): TopicConfigValues => {
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
-    largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
+    isEncodedAgain && largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {

@@ -262,6 +262,8 @@ describe('kdr backup prune', () => {
       name: LATER,
       chain: { id: 'next', sequence: 0, parent: null },
       date: '2026-11-23T21:15:00.250Z',
+      // A log that ended before the earlier backups would count as a loss, and keep their chain.
+      start: 20n,
     })
   })
   const granted = () => [

@@ -22,6 +22,8 @@ it('takes targets for every scenario, and keeps the defaults of the others', asy
     zookeeper: [1800, 9, null],
     'single-broker': [600, 0, null],
   })
+  const { text } = await kdr('config show')
+  expect(text).toMatch(/rpo:? 5 ?m.*rpo:? 9(?! ?ms)/)
 })
 
 it.each([

@@ -96,7 +96,8 @@ describe('controllers that run but elect no leader', () => {
     await kill(controllers)
     restoreSettings()
     await start(controllers)
-    await waitForDiagnosis(/3 of 3 brokers are not up/)
+    // A recovery that begins before the election cannot read the partitions, and so cannot count its loss.
+    await waitForDiagnosis(/3 of 3 brokers are not up(?!.*sees no quorum)/)
     expect(await run(['recover'], 0)).toContain('RECOVERED and verified')
   })
 })

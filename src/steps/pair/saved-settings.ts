@@ -9,6 +9,7 @@ import { openArchive } from '../../backup/read/read-archive.ts'
 import { listExportedRecords } from '../../backup/read/saved-schemas.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
 import { compact, joinTruncated, unique } from '../../collections.ts'
+import { toKnown } from '../../model/known.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { KnownCommits } from '../../survey/mirror/positions.ts'
 import { parseInstant } from '../../units.ts'
@@ -17,14 +18,18 @@ const PARALLEL_ARCHIVES = 4
 
 /**
  * Chooses the backups to read, newest first: the newest whole one, and the partial ones after it. Complete backups are
- * preferred, because the last backups of a dying cluster may lack parts.
+ * preferred, because the last backups of a dying cluster may lack parts. Those are in `later`: they still show the
+ * topics and partitions that were added last.
  */
 const chooseBackups = async ({ store }: OpenedStore, backups: readonly BackupManifest[], signal: AbortSignal) => {
   const complete = backups.filter(({ status }) => status === 'complete')
   const amongComplete = await findNewestWholeBackup(store, complete, signal)
-  const { whole, partial } =
-    amongComplete.whole === null ? await findNewestWholeBackup(store, backups, signal) : amongComplete
-  return { chosen: unique(compact([...amongComplete.partial, ...partial, whole])), hasWhole: whole !== null }
+  const amongAll =
+    complete.length < backups.length ? await findNewestWholeBackup(store, backups, signal) : amongComplete
+  const { whole, partial } = amongComplete.whole === null ? amongAll : amongComplete
+  const chosen = unique(compact([...amongComplete.partial, ...partial, whole]))
+  const later = compact([...amongAll.partial, amongAll.whole]).filter((backup) => !chosen.includes(backup))
+  return { chosen, later, hasWhole: whole !== null }
 }
 
 /**
@@ -36,11 +41,13 @@ export const readBackedUpSettings = async (
   backups: readonly BackupManifest[],
   signal: AbortSignal,
 ) => {
-  const { chosen, hasWhole } = await chooseBackups(opened, backups, signal)
+  const { chosen, later, hasWhole } = await chooseBackups(opened, backups, signal)
+  const readMetadata = async (name: string) =>
+    (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal)
   const archives = await mapConcurrently(chosen, PARALLEL_ARCHIVES, async ({ name, date }) => ({
     name,
     at: parseInstant(date),
-    metadata: await (await openArchive(opened.store, name, opened.keyring, signal)).metadata(signal),
+    metadata: await readMetadata(name),
   }))
   const [newest] = archives
   if (newest === undefined) return null
@@ -59,6 +66,21 @@ export const readBackedUpSettings = async (
       if (!topics.has(topic.name)) topics.set(topic.name, topic)
   }
 
+  const unread: string[] = []
+  for (const { name } of later) {
+    const metadata = await toKnown(readMetadata(name), name, signal)
+    if (!metadata.known) {
+      unread.push(`kdr could not look for newer topics in ${name}: ${metadata.why}`)
+      continue
+    }
+    for (const topic of metadata.value.topics) {
+      const earlier = topics.get(topic.name)
+      if (topic.partitions <= (earlier?.partitions ?? 0)) continue
+      topics.set(topic.name, { ...(earlier?.id === topic.id ? earlier : topic), partitions: topic.partitions })
+      backupOf.set(topic.name, name)
+    }
+  }
+
   return {
     // Take the ACLs, quotas and users from the newest backup: even a backup of only some topics has all of them.
     metadata: { ...newest.metadata, topics: [...topics.values()] },
@@ -68,6 +90,7 @@ export const readBackedUpSettings = async (
     backupOf,
     origin: joinTruncated(chosen.map(({ name, date }) => `${name} of ${date}`)),
     incomplete: compact([
+      ...unread,
       ...chosen.map(({ name, status }) => status !== 'complete' && `${name} is incomplete`),
       !hasWhole && `no backup has every topic: kdr knows only the settings of ${joinTruncated([...topics.keys()])}`,
     ]),

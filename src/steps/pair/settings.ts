@@ -39,6 +39,7 @@ import type { KnownCommits } from '../../survey/mirror/positions.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { type Instant, type Millis, minutes, plural } from '../../units.ts'
 import { createMissingUsers } from '../rebuild/users-and-configs.ts'
+import { findTopicOverrides } from '../restore/context.ts'
 import { computeUserWait, listRemovedAccess, listVanishedAccess } from '../restore/declared-users.ts'
 import { createMissingAcls, createMissingQuotas, forecastAccess } from '../restore/permissions.ts'
 import { isMoveProjected, type PairMove, resolveOnPair, SHORT_BUDGET, surveyPair } from './context.ts'
@@ -309,12 +310,37 @@ const planTopicSettings = (now: Survey, sourceTopics: BackupMetadata['topics']):
   }
 }
 
+/** Matches the usual names of the three topics in which a cluster of Connect workers keeps its state. */
+const CONNECT_TOPIC_PATTERN = /(?:connect|mirror-?maker2?|mm2)[-_.](?:.*[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
+
+/**
+ * Lists the moved topics whose settings on the source kdr does not know. A topic that a backup lacks may be younger than
+ * that backup, unless it belongs to the target's own Connect workers.
+ */
+const listTopicsWithoutSettings = (now: Survey, { metadata, backupOf }: SourceSettings): readonly string[] => {
+  const configsOf = new Map(metadata?.topics.map(({ name, configs }) => [name, configs]))
+  const { contents } = getPair(now).source
+  const hasAllTopics = backupOf === undefined && contents.known && contents.value.complete.known
+  const isOfConnect = (topic: string) =>
+    CONNECT_TOPIC_PATTERN.test(topic) && findTopicOverrides(now, topic)?.get('cleanup.policy') === 'compact'
+  return listMovedTopics(now).filter((topic) =>
+    configsOf.has(topic) ? configsOf.get(topic) === null : !hasAllTopics && !isOfConnect(topic),
+  )
+}
+
+const CHECK_SETTINGS = 'check min.insync.replicas and max.message.bytes of the topics'
+
+interface TopicSettingsTarget extends TopicSettingsPlan {
+  /** Says which settings kdr does not know, or is null. */
+  readonly doubt: string | null
+}
+
 /**
  * Builds the step that copies the topic settings which the mirror leaves out. It must come after the mirror has
  * stopped, because LogAppendTime would change the timestamps of the records that the mirror still copies.
  */
 export const copyTopicSettings = (read: SourceSettingsReader): Step =>
-  act<TopicSettingsPlan>({
+  act<TopicSettingsTarget>({
     id: 'copy-topic-settings',
     title: 'Give the topics the settings that the mirror leaves out',
     brief: true,
@@ -322,8 +348,9 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
     effect: 'change',
     guards: [],
     budget: SHORT_BUDGET,
-    resolve: resolveOnPair<TopicSettingsPlan>(async (now, world) => {
-      const { metadata, origin } = await read(world)
+    resolve: resolveOnPair<TopicSettingsTarget>(async (now, world) => {
+      const settings = await read(world)
+      const { metadata, origin } = settings
       // A topic that kdr creates gets the settings of its renamed copy, such as its retention.
       const toCreate = listMovedTopics(now).filter((topic) => !listTopicsOf(now).has(topic))
       const unread = explainUnreadSettings(
@@ -333,16 +360,11 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
       if (unread !== null) return { unknown: unread }
 
       const plan = planTopicSettings(now, metadata?.topics ?? [])
-      if (plan.changes.length + plan.created.length > 0) return { target: plan }
-      if (metadata === null)
-        return { nothing: origin, warning: { toDo: 'check min.insync.replicas and max.message.bytes of the topics' } }
-
-      const topicsWithSettings = new Set(metadata.topics.flatMap(({ name, configs }) => (configs === null ? [] : name)))
-      const unknownTopics = joinTruncated(listMovedTopics(now).filter((topic) => !topicsWithSettings.has(topic)))
-      return {
-        nothing: unknownTopics === '' ? 'every topic has them' : `kdr does not know the settings of ${unknownTopics}`,
-        warning: unknownTopics !== '' && { toDo: 'check min.insync.replicas and max.message.bytes of the topics' },
-      }
+      const unknownTopics = joinTruncated(listTopicsWithoutSettings(now, settings))
+      const ofTopics = unknownTopics === '' ? null : `kdr does not know the settings of ${unknownTopics}`
+      const doubt = metadata === null ? origin : ofTopics
+      if (plan.changes.length + plan.created.length > 0) return { target: { ...plan, doubt } }
+      return { nothing: doubt ?? 'every topic has them', warning: doubt !== null && { toDo: CHECK_SETTINGS } }
     }),
     preview: ({ changes, created }) => ({
       sentence: compact([
@@ -362,6 +384,11 @@ export const copyTopicSettings = (read: SourceSettingsReader): Step =>
       ]
       if (refused.length > 0) throw new Error(joinTruncated(refused.map((each) => each.join(': '))))
     },
+    // A target in the journal of an older kdr lacks `doubt`.
+    followUps: (target) =>
+      'doubt' in target && target.doubt !== null
+        ? [{ text: `${CHECK_SETTINGS} (${target.doubt})`, command: null }]
+        : [],
     expect: (now) => now,
     done: (now, { changes, created }) => {
       const topics = listTopicsOf(now)

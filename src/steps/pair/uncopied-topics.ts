@@ -47,7 +47,7 @@ const toUncounted = (item: LackingTopic): UncopiedTopic => ({
   backup: null,
 })
 
-/** A record without a timestamp has -1. */
+/** Returns the oldest time, ignoring the -1 of records without a timestamp. */
 const findOldest = (times: readonly Instant[], latest: Instant): Instant =>
   times.reduce((oldest, time) => (time < 0 ? oldest : Math.min(oldest, time)), latest)
 

@@ -1,5 +1,6 @@
 // The primary has a topic and a partition that the mirror had not found before the disaster.
 import { expect, it } from 'vitest'
+import { unknown } from '../../../src/model/known.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { failBack, openPair, RECOVERED } from '../failover-setup.ts'
@@ -74,4 +75,37 @@ it('fails over with an unreadable store, and ends with what it could not check o
   expect(verdict.followUps).toMatchObject([
     { text: expect.stringMatching(/^check min.insync.replicas.*store is down/) },
   ])
+})
+
+it.each([true, false])(
+  'asks for the settings of a young topic, but not of Connect (others change: %s)',
+  async (changes) => {
+    const pair = await openPair({ forward: { topics: '.*' } })
+    const { restore } = pair.sims.b.write
+    const shape = { partitions: 1, replicationFactor: 1, configs: { 'cleanup.policy': 'compact' } }
+    const names = ['connect-configs', 'connect-offsets', 'connect-status', 'young']
+    await restore.createTopics(
+      names.map((name) => ({ name, ...shape })),
+      NO_ABORT,
+    )
+    if (!changes)
+      for (const [name, { configs }] of pair.a.topics)
+        for (const [key, value] of configs) pair.b.topics.get(name)?.configs.set(key, value)
+    await pair.losePrimary()
+    const { verdict } = await pair.run('failover')
+    expect(verdict.followUps).toMatchObject([{ text: expect.stringContaining('know the settings of young)') }])
+  },
+)
+
+it('finds a topic that only the incomplete last backup of the dying primary has', async () => {
+  const pair = await openPair()
+  pair.forward.isFrozen = true
+  const { write, ports } = pair.sims.a
+  await write.restore.createTopics([{ name: 'refunds', partitions: 2, replicationFactor: 1, configs: {} }], NO_ABORT)
+  appendRecord(pair.a, 'refunds', 0, 'one', 'one')
+  ports.backup.topicOverrides = async (topics) => new Map(topics.map((topic) => [topic, unknown('no answer', 'test')]))
+  await backUpSimulation(pair.sims.a, pair.backups, 'incremental')
+  await pair.losePrimary()
+  expect(await pair.run('failover')).toMatchObject({ ...RECOVERED, verdict: { loss: { records: 1 } } })
+  expect(pair.b.topics.get('refunds')?.partitions).toHaveLength(2)
 })

@@ -39,16 +39,17 @@ const writeAndReadBack = async ({ registry, change, clock }: ActWorld, url: stri
 type TestedInstance = Pick<RegistryInstance, 'url' | 'member'>
 
 /** Stops at the first instance that fails. The leader comes first, because its failure would fail all the others. */
-const testRegistryWrites = async (
+export const testRegistryWrites = async (
   world: ActWorld,
   instances: readonly TestedInstance[],
   signal: AbortSignal,
+  retryFor = ELECTION_MS,
 ): Promise<RegistryWriteOutcome> => {
   const attempt = ({ url, member: node }: TestedInstance, work: () => Promise<void>) =>
     retry(world.clock, work, {
       when: (error) => !isRefusal(error),
       every: seconds(1),
-      timeout: ELECTION_MS,
+      timeout: retryFor,
       signal,
     }).catch(
       unlessAborted(
@@ -94,7 +95,7 @@ interface WriteTestTarget {
 
 interface WriteTestSpec {
   readonly id: string
-  /** With `registry`, kdr tests Kafka only after a failed write, to find out which of the two is at fault. */
+  /** What to test. With `registry`, kdr tests Kafka only after a failed write, to find out which is at fault. */
   readonly of: 'cluster' | 'registry'
   readonly receipt: Receipt<WriteTest>
   /** Returns the instances to test, or the reason to test nothing. */

@@ -152,7 +152,7 @@ const listSchemasInMemory = ({ instances }: RegistryView) => listKnownValues(ins
 const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
   uniteSchemaKeys([...listKnownValues([view.stored]).map(({ keys }) => keys), ...listSchemasInMemory(view)])
 
-/** The same without what only a stale instance has: the topic decides, if it was read. */
+/** Returns the schemas of the topic, or those of the instances if the topic was not read. */
 const listCurrentSchemas = (view: RegistryView): readonly SchemaKey[] =>
   view.stored.known ? view.stored.value.keys : listExistingSchemas(view)
 

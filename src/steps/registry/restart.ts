@@ -9,7 +9,9 @@
 import { pick, unique } from '../../collections.ts'
 import { nothingUnless } from '../../engine/step/facts.ts'
 import {
+  type ActWorld,
   act,
+  createReceipt,
   type ForEachPart,
   forEach,
   inspect,
@@ -286,7 +288,7 @@ const judgeUnreadMemory = (
   }
 }
 
-/** A target in the journal of an older kdr lacks this field. */
+/** Returns `unreadMemory`, which a target in the journal of an older kdr lacks. */
 const getUnreadMemory = (target: RegistryRestartTarget) => ('unreadMemory' in target ? target.unreadMemory : null)
 
 const describeRestartRisk = (target: RegistryRestartTarget): string => {
@@ -308,15 +310,21 @@ const listPossibleLosses = (target: RegistryRestartTarget): PossibleLosses | und
   }
 }
 
-/** Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. */
+/**
+ * Builds the restart of one instance. It has nothing to do unless `listNeeds` names that instance. For a failure that no
+ * survey shows, `testAgain` runs after the answer. It returns why the restart is no longer needed, or null.
+ */
 export const buildRestartStep = (
   id: string,
   name: string,
   incident: RegistryDecision,
   listNeeds = (now: Survey) => listNeededRestarts(now, incident),
-): Step =>
-  act<RegistryRestartTarget>({
+  testAgain?: (world: ActWorld, signal: AbortSignal) => Promise<string | null>,
+): Step => {
+  const spared = createReceipt<string | null>()
+  return act<RegistryRestartTarget>({
     id,
+    ...(testAgain && { receipt: spared }),
     title: `Restart ${name}`,
     brief: true,
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
@@ -384,13 +392,18 @@ export const buildRestartStep = (
         commands: [uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS)],
       }
     },
-    act: async ({ change: { platform } }, { member: name, uid, revives }, signal) => {
+    act: async (world, { member: name, uid, revives }, signal) => {
+      spared.value = await testAgain?.(world, signal)
+      if (spared.value) return
+      const { platform } = world.change
       if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
       if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
     },
     expect: (now, { member }) => withInstanceServing(now, member),
-    done: checkInstanceRestarted,
+    done: (now, target) =>
+      spared.value ? { state: 'done', detail: `not restarted: ${spared.value}` } : checkInstanceRestarted(now, target),
   })
+}
 
 /** Returns a restart step for each instance that needs one. `id` becomes part of the steps' ids. */
 export const rollRegistryInstances = (id: string, incident: RegistryDecision): ForEachPart =>

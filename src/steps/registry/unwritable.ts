@@ -1,13 +1,22 @@
 // Finds and restarts the instances of the Schema Registry that answer reads, but take no write. No survey shows them.
 
 import { compact, unique } from '../../collections.ts'
-import { createReceipt, type ForEachPart, forEach, type Receipt, SAMPLE_NAME, type Step } from '../../engine/step.ts'
+import {
+  type ActWorld,
+  createReceipt,
+  type ForEachPart,
+  forEach,
+  type Receipt,
+  SAMPLE_NAME,
+  type Step,
+} from '../../engine/step.ts'
 import { diagnoseRegistry, listLeaderFirst, type RegistryRestartNeed } from '../../judgement/schema-registry.ts'
 import { advise, adviseDoctor } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
+import type { RegistryInstance } from '../../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { FIRST_WRITE_TEST_ID, type WriteTest } from '../../model/write-test.ts'
-import { testWrites } from '../checks/write-test.ts'
+import { testRegistryWrites, testWrites } from '../checks/write-test.ts'
 import type { RegistryDecision } from './assess.ts'
 import { resolveRecoverableRegistry } from './recoverable.ts'
 import { buildRestartStep } from './restart.ts'
@@ -33,6 +42,7 @@ const testAndRestart = (name: string, incident: RegistryDecision): readonly Step
   const receipt = createReceipt<WriteTest>()
   /** The start of the node that was tested. The result says nothing about a later one. */
   let testedUid: string | null = null
+  let tested: readonly RegistryInstance[] = []
   const listOwn = (now: Survey) => listLeaderFirst(now).filter(({ member }) => member === name)
 
   const test = testWrites({
@@ -45,7 +55,8 @@ const testAndRestart = (name: string, incident: RegistryDecision): readonly Step
       if (uid === undefined || listOwn(now).length === 0) return { nothing: `${name} was replaced` }
       if (!uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${uid.why}` }
       testedUid = uid.value
-      return listOwn(now)
+      tested = listOwn(now)
+      return tested
     },
   })
 
@@ -59,7 +70,13 @@ const testAndRestart = (name: string, incident: RegistryDecision): readonly Step
     if (!hasFailed || member === undefined || (value && member.uid.known && member.uid.value !== testedUid)) return []
     return listOwn(now).map((instance) => ({ instance, member, because: 'the instance takes no write' }))
   }
-  return [test, buildRestartStep('restart-unwritable', name, incident, listNeeds)]
+  // One attempt confirms the earlier test. With more, the results of the guards would be old at the restart.
+  const testAgain = async (world: ActWorld, signal: AbortSignal) => {
+    if (tested.length === 0) return null
+    const { result, detail } = await testRegistryWrites(world, tested, signal, 0)
+    return result === 'failed' ? null : detail
+  }
+  return [test, buildRestartStep('restart-unwritable', name, incident, listNeeds, testAgain)]
 }
 
 /** Tests each instance, and restarts it if it fails. The leader comes first, because its restart may heal the others. */

@@ -74,6 +74,18 @@ describe('an instance whose reader has died', () => {
     expect(listStops(simulation)).toEqual(names)
   })
 
+  it('is not restarted if it takes writes again by the time of the answer', async () => {
+    const simulation = await openWithSchemas()
+    setFault(simulation, 0, 'kill-registry-reader')
+    const grants = compose(simulation, ['restart']).approver
+    const ask: typeof grants.ask = (...question) => {
+      setFault(simulation, 0, undefined)
+      return grants.ask(...question)
+    }
+    await expectHealed(simulation, [], { approver: { ...grants, ask } })
+    expect(listStops(simulation)).toEqual([])
+  })
+
   it('is diagnosed once it has missed a deletion, which the guard takes for no loss', async () => {
     const simulation = await openWithSchemas()
     const name = setFault(simulation, 1, 'kill-registry-reader')
@@ -100,6 +112,20 @@ it('restarts an instance that has left its group', async () => {
   simulation.state.registries.joined.delete(setFault(simulation, 1, undefined))
   expect((await diagnose(simulation)).because).toContain('is no member of group')
   await expectHealed(simulation, ['restart'])
+})
+
+it.each([true, false])('judges a leader that kdr does not know by its schemas (foreign: %s)', async (isForeign) => {
+  const simulation = await openWithSchemas()
+  const { platform, registry } = simulation.ports
+  const [{ members }, { list }] = [platform, registry]
+  const leader = setFault(simulation, 0, undefined)
+  platform.members = async (signal) => (await members(signal)).filter(({ name }) => name !== leader)
+  registry.list = async (url, ...rest) => (isForeign && url === FIRST ? [NEW_SCHEMA] : list(url, ...rest))
+
+  const { verdict, because } = await diagnose(simulation)
+  expect(verdict, spellCommands(because)).toBe(isForeign ? 'schema-registry' : 'healthy')
+  const { exit, why } = await executeRun(compose(simulation, ['restart']))
+  expect([exit, why.includes('has other schemas than'), listStops(simulation)], why).toEqual(['refused', isForeign, []])
 })
 
 it('tests no write on a registry that is read-only on purpose', async () => {

@@ -89,9 +89,13 @@ describe('the Docker adapter on a real compose project', () => {
 
   it.each(['running', 'stopped'])('reads the disks of containers that are %s', async (state) => {
     const names = ['intact', 'blank', 'odd', 'gone']
+    const began = Date.now()
     if (state === 'stopped') await shells.docker('kill', ...names.map(nameOf))
     const members = await Promise.all(names.map(member))
     expect(members.map((each) => valueOrReason(each.state))).toEqual(names.map(() => state))
+    for (const { stoppedAt } of members)
+      if (state === 'running') expect(stoppedAt).toBeUndefined()
+      else expect(stoppedAt).toSatisfy((at: number) => at >= began - 1000 && at <= Date.now() + 1000)
     expect(members.map(({ volumes: [volume] }) => volume && valueOrReason(volume.state))).toEqual([
       'intact',
       'blank',

@@ -127,6 +127,8 @@ it('reads the disk of a crash-looping pod from a second pod', async () => {
     async () =>
       ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff',
   )
+  const endedAt = Number((await state())?.lastState?.terminated?.finishedAt)
+  expect(await crashing.members(newDeadline())).toMatchObject([{ stoppedAt: endedAt + 1000 }])
   expect(await disk()).toMatchObject([{ known: false }])
   await crashing.inspect({ name: 'crashing-0', uid: null }, { replicas: false }, newDeadline())
   expect(await disk()).toMatchObject([{ known: true, value: 'intact' }])

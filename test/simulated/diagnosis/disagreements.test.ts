@@ -32,3 +32,29 @@ describe('a KRaft broker with other metadata', () => {
     expect(diagnoseCluster(await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)).because).toMatch(because)
   })
 })
+
+it.each([
+  [60, [{ item: 'the metadata log', brokers: [3], theirs: 'offset 1' }]],
+  [2, []],
+])('judges a broker that stays at one offset of the metadata log for %i s', async (length, found) => {
+  const { ports, endpoints, clock } = openSimulation({ mode: 'kraft' })
+  const until = clock.now() + seconds(length)
+  const kafka: typeof ports.kafka = {
+    ...ports.kafka,
+    brokerMetadata: async () => ({ brokers: [1, 2, 3], topics: [] }),
+    metadataOffset: async (endpoint, signal) =>
+      endpoint === endpoints[2] && clock.now() < until ? 1n : ports.kafka.metadataOffset(endpoint, signal),
+    quorum: async (...request) => {
+      const quorum = await ports.kafka.quorum(...request)
+      const stuck = { logEndOffset: 2n, lastFetchAgo: seconds(90), lastCaughtUpAgo: seconds(90) }
+      return (
+        quorum && { ...quorum, observers: quorum.observers.map((one) => (one.id === 3 ? { ...one, ...stuck } : one)) }
+      )
+    },
+  }
+  const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: seconds(8) })
+  const survey = await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+  expect(survey.disagreements ?? []).toMatchObject(found)
+  // The controllers may have lost their metadata, so that doubt comes before the advice to restart the broker.
+  expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'unknown', next: [] })
+})

@@ -30,7 +30,7 @@ export interface RestoreOptions {
   readonly toTime: Instant | null
   /** The other backups that the restore reads. A run without this field follows the rules of kdr 0.6.0. */
   readonly sources?: RestoreSources
-  /** Only in runs of kdr 0.6.0 and older: a backup of an earlier chain, from which some topics come. */
+  /** A backup of an earlier chain, from which some topics come. Only runs of kdr 0.6.0 and older have one. */
   readonly earlier?: string
   /** What to do with topics that already have records: refuse the restore, or delete and recreate them. */
   readonly existing: 'refuse' | 'recreate'
@@ -237,7 +237,7 @@ export interface RestoreChain {
   readonly borrowed?: readonly BorrowedPart[]
   /** The topics whose settings are from another time than their records, so that they must delete none unasked. */
   readonly unprovenSettings?: ReadonlySet<string>
-  /** Those of them whose compaction is postponed. */
+  /** The topics with borrowed settings whose compaction is postponed. */
   readonly postponed?: readonly string[]
   /** What Kafka had deleted by the restored moment. With `retainedOnly`, `archives` no longer has it. */
   readonly deleted?: DeletedRecords
@@ -302,10 +302,6 @@ export interface NotRestoredItem {
   readonly what: string
   readonly why: Message
 }
-
-/** Names a topic setting that the target refuses. Stored plans identify it by this name, so it must not change. */
-export const nameRefusedSetting = (topic: string, key: string, value: string): string =>
-  `topic ${topic}: ${key}=${value}`
 
 export interface RestoredPartition {
   /** The name of the topic in the target. */

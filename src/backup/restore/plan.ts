@@ -22,11 +22,12 @@ import { type Instant, plural } from '../../units.ts'
 import { isExpiredGap } from '../format/manifest.ts'
 import { maxOffset } from '../offsets.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
-import { needsReencoding } from './batch-feed.ts'
 import type { RestoreCheckpoint } from './checkpoint.ts'
 import { MAX_FILLED_OFFSETS, type PartitionCost, planCosts, type RestoreCostInput } from './costs.ts'
 import type { RestoreForecast } from './forecast.ts'
 import type { NotRestoredItem } from './options.ts'
+import { describeRefusedSetting, type RefusedSetting } from './refused-settings.ts'
+import { planSettingsOnly } from './setting-changes.ts'
 import type { StoredPartition } from './stored-partitions.ts'
 import {
   buildFinalTopicConfigs,
@@ -34,7 +35,6 @@ import {
   describeRetention,
   type ExpiringRecords,
   findExpiringRecords,
-  pickPortableConfigs,
   UNLIMITED_RETENTION,
 } from './topic-configs.ts'
 
@@ -103,6 +103,7 @@ export interface RestorePlan {
   /** The size of one copy, as stored. */
   readonly bytes: number
   readonly notRestored: readonly NotRestoredItem[]
+  readonly refusedSettings: readonly RefusedSetting[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly Message[]
   /** The forecast of the load's duration, or null if none was asked for or there is nothing to load. */
@@ -122,7 +123,7 @@ export interface TargetFit {
 }
 
 export interface FittedTopic extends Pick<TopicRestorePlan, 'replicationFactor' | 'load' | 'final'> {
-  readonly notRestored: readonly NotRestoredItem[]
+  readonly refused: readonly RefusedSetting[]
 }
 
 type RestorePlanResult = { readonly plan: RestorePlan } | { readonly refused: string; readonly hint: Message }
@@ -399,9 +400,10 @@ const planTopic = (
   // A topic that does not keep its own settings gets those of the backup.
   const overrides =
     existingOverrides === null ? (source.configs ?? buildKeepAllConfigs(source)) : Object.fromEntries(existingOverrides)
-  const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
+  const inUse = input.options.what === 'metadata' && existing?.overrides.known ? existing.overrides.value : null
+  const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults, inUse)
   const fitted = input.fit?.topics.get(name)
-  notRestored.push(...final.notRestored, ...(fitted?.notRestored ?? []))
+  notRestored.push(...final.notRestored, ...(fitted?.refused.map(describeRefusedSetting) ?? []))
 
   if (final.configs['message.timestamp.type'] === 'LogAppendTime')
     notRestored.push({
@@ -411,12 +413,6 @@ const planTopic = (
         'with LogAppendTime, the broker would replace the timestamps',
     })
 
-  const timestampType = source.configs?.['message.timestamp.type'] ?? defaults?.get('log.message.timestamp.type')
-  const isEncodedAgain =
-    input.options.toTime !== null ||
-    timestampType === 'LogAppendTime' ||
-    (input.partitions.get(source.name) ?? []).some(({ stored }) => needsReencoding(stored))
-
   return {
     topic: source.name,
     target: name,
@@ -425,7 +421,7 @@ const planTopic = (
     was,
     replaces: was === 'replace' || was === 'written' ? (input.ids.get(name) ?? null) : null,
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
-    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults, isEncodedAgain),
+    load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults),
     final: fitted?.final ?? final.configs,
   }
 }
@@ -565,26 +561,6 @@ const computePartitionCost = (
   }
 }
 
-/**
- * Adjusts the plan of an existing topic that gets only its settings. Its partitions stay, and `load` names the settings
- * that kdr removes unless the backup has them.
- */
-const planSettingsOnly = (
-  { ids }: RestorePlanInput,
-  { selected: { name, source }, existing }: TopicComparison,
-  plan: TopicRestorePlan,
-): TopicRestorePlan => {
-  if (existing?.overrides.known !== true) return plan
-  const partitions = existing.partitions.length
-  // Settings that the backup could not read are no reason to remove the present ones.
-  const { configs } = source
-  if (configs === null) return { ...plan, partitions, load: {}, final: {} }
-  // Another topic of this name may have got further settings on purpose, for a new cluster.
-  const added = ids.get(name) === source.id ? pickPortableConfigs(existing.overrides.value) : {}
-  const removable = Object.entries({ ...added, ...plan.load }).filter(([key]) => !(key in configs))
-  return { ...plan, partitions, load: Object.fromEntries(removable) }
-}
-
 const listOtherPartitionCounts = (comparisons: readonly TopicComparison[]): readonly NotRestoredItem[] =>
   comparisons.flatMap(({ selected: { name, source }, existing, was }) =>
     existing === null || was !== 'there' || existing.partitions.length === source.partitions
@@ -649,7 +625,9 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const withData = input.options.what !== 'metadata'
   const topics = comparisons.map((each) => {
     const plan = planTopic(input, each, notRestored)
-    return withData ? plan : planSettingsOnly(input, each, plan)
+    if (withData || each.existing === null) return plan
+    const { name, source } = each.selected
+    return { ...plan, ...planSettingsOnly(plan.load, source.configs, each.existing, input.ids.get(name) === source.id) }
   })
   const otherCounts = listOtherPartitionCounts(comparisons)
   const factsOf = ({ topic }: TopicRestorePlan) => input.partitions.get(topic) ?? []
@@ -679,6 +657,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
       notRestored: [...notRestored, ...otherCounts, ...deletedSinceRestore, ...shortened],
+      refusedSettings: [...(input.fit?.topics.values() ?? [])].flatMap((fitted) => fitted.refused),
       notes: compact([
         ...space.notes,
         describeUnsavedRecords(topics.filter(({ target }) => !input.savedFirst?.has(target))),

@@ -1,9 +1,10 @@
-// Judges whether new settings would make Kafka delete records of a topic that is in use. All functions are pure.
+// Plans new settings for a topic that is in use, and judges whether they would make Kafka delete its records. All
+// functions are pure.
 import { compact } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS, type TopicContents } from '../../model/contents.ts'
-import { type BrokerConfigDefaults, getRetentionBytes, getRetentionMs, RETENTION_KEYS } from './topic-configs.ts'
+import { type BrokerConfigDefaults, compareRetention, pickPortableConfigs, RETENTION_KEYS } from './topic-configs.ts'
 
-/** A value of null means that the topic has none of its own, and takes the brokers' default. */
+/** A change of one topic setting. A value of null stands for the brokers' default. */
 export interface SettingChange {
   readonly key: string
   readonly from: string | null
@@ -26,6 +27,25 @@ type Settings = Readonly<Record<string, string>>
 const toSettings = (overrides: ReadonlyMap<string, string | null>): Settings =>
   Object.fromEntries([...overrides].flatMap(([key, value]) => (value === null ? [] : [[key, value]])))
 
+/**
+ * Returns what differs in the plan of an existing topic that gets only the settings `saved`. Its partitions stay, and
+ * the result's `load` names the settings that kdr removes.
+ */
+export const planSettingsOnly = (
+  load: Settings,
+  saved: Readonly<Record<string, string | null>> | null,
+  { overrides, partitions: { length: partitions } }: TopicContents,
+  isSameTopic: boolean,
+): { readonly partitions?: number; readonly load?: Settings; readonly final?: Settings } => {
+  if (!overrides.known) return {}
+  // Settings that the backup could not read are no reason to remove the present ones.
+  if (saved === null) return { partitions, load: {}, final: {} }
+  // Another topic of this name may have got further settings on purpose, for a new cluster.
+  const added = isSameTopic ? pickPortableConfigs(overrides.value) : {}
+  const removable = Object.entries({ ...added, ...load }).filter(([key]) => !(key in saved))
+  return { partitions, load: Object.fromEntries(removable) }
+}
+
 /** Whether only the brokers' defaults show what this change does. No retention keeps more than an unlimited one. */
 const dependsOnDefaults = ({ key, from, to }: SettingChange): boolean =>
   DELETING_KEYS.includes(key) && (from === null || to === null) && !(RETENTION_KEYS.includes(key) && to === '-1')
@@ -45,17 +65,15 @@ export const explainDeletion = (
     const { brokerKey, fallback } = INHERITED_TOPIC_CONFIGS[key]
     return settings[key] ?? defaults?.get(brokerKey) ?? fallback
   }
-  const shrinks = (limit: typeof getRetentionMs) =>
-    (limit(after, defaults) ?? Number.POSITIVE_INFINITY) < (limit(before, defaults) ?? Number.POSITIVE_INFINITY)
-  const compacts = (settings: Settings) => read(settings, 'cleanup.policy').includes('compact')
+  const { expiresSooner, keepsFewerBytes, beginsCompaction, staysCompacted } = compareRetention(before, after, defaults)
   const compactsSooner = COMPACTION_DELAYS.some((key) => Number(read(after, key)) < Number(read(before, key)))
   const allowsUnclean = read(after, UNCLEAN_ELECTION) === 'true' && read(before, UNCLEAN_ELECTION) !== 'true'
 
   const reasons = compact([
-    shrinks(getRetentionMs) && 'records expire sooner',
-    shrinks(getRetentionBytes) && 'its partitions keep fewer bytes',
-    compacts(after) && !compacts(before) && 'Kafka keeps only the last record of each key',
-    compacts(after) && compacts(before) && compactsSooner && 'Kafka compacts it sooner',
+    expiresSooner && 'records expire sooner',
+    keepsFewerBytes && 'its partitions keep fewer bytes',
+    beginsCompaction && 'Kafka keeps only the last record of each key',
+    staysCompacted && compactsSooner && 'Kafka compacts it sooner',
     allowsUnclean && partitions.some(({ known }) => !known) && 'Kafka may elect a stale replica at once',
   ])
   if (reasons.length > 0) return reasons.join(', and ')

@@ -99,20 +99,24 @@ const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
 
 /**
  * Returns the settings that a topic gets after the load, and those that cannot be restored. `replicas` is its
- * replication factor in this cluster.
+ * replication factor in this cluster. `inUse` has the settings of an existing topic that gets no records: kdr adapts
+ * nothing in which that topic already agrees with the backup.
  */
 export const buildFinalTopicConfigs = (
   topic: string,
   overrides: Readonly<Record<string, string | null>>,
   replicas: number,
   defaults: BrokerConfigDefaults,
+  inUse: ReadonlyMap<string, string | null> | null = null,
 ) => {
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
   const reportLost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
   for (const [key, value] of Object.entries(omitLoadMarker(overrides))) {
     if (value === null) reportLost(key, 'the backup does not have its value')
-    else if (DROPPED_CONFIG_REASONS[key] !== undefined) reportLost(key, DROPPED_CONFIG_REASONS[key])
+    else if (inUse?.get(key) === value) {
+      if (PORTABLE_CONFIGS.has(key)) configs[key] = value
+    } else if (DROPPED_CONFIG_REASONS[key] !== undefined) reportLost(key, DROPPED_CONFIG_REASONS[key])
     else if (TIERING_KEYS.includes(key) && hasTieredStorage(defaults)) configs[key] = value
     else if (TIERING_KEYS.includes(key)) reportLost(key, explainNoTiering(defaults))
     else if (!PORTABLE_CONFIGS.has(key)) reportLost(key, 'kdr does not know its meaning on another cluster')
@@ -131,7 +135,8 @@ export const buildFinalTopicConfigs = (
   }
 
   const defaultMinIsr = Number(defaults?.get('min.insync.replicas') ?? 1)
-  if (configs['min.insync.replicas'] === undefined && defaultMinIsr > replicas) {
+  const hasDefaultAlready = inUse !== null && !inUse.has('min.insync.replicas')
+  if (configs['min.insync.replicas'] === undefined && defaultMinIsr > replicas && !hasDefaultAlready) {
     configs['min.insync.replicas'] = String(replicas)
     reportLost(
       'min.insync.replicas',
@@ -151,27 +156,24 @@ export const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
 /**
  * The largest request that a broker takes by default (socket.request.max.bytes). The stored size of a batch does not
- * bound its size after kdr has encoded it again, so a load sets no lower limit.
+ * bound its size after kdr has encoded it again, and only the batches show which of them kdr encodes again. So a load
+ * sets a lower limit only if the cluster refuses this one.
  */
 const MAX_REQUEST_BYTES = 100 * MIB
 export const MIN_LOAD_MESSAGE_BYTES = 2 * DEFAULT_MAX_MESSAGE_BYTES
 /** A batch of this size would have to grow 256 times to exceed `MIN_LOAD_MESSAGE_BYTES`. */
 const HARMLESS_BATCH_BYTES = 8 * KIB
 
-/**
- * Returns the settings during the load, which override the final ones. `isEncodedAgain` says whether kdr may encode
- * batches of the topic again. Only then does it need the high size limit, which a policy of the brokers may refuse.
- */
+/** Returns the settings during the load, which override the final ones. */
 export const buildLoadModeConfigs = (
   final: TopicConfigValues,
   largestBatch: number,
   defaults: BrokerConfigDefaults,
-  isEncodedAgain = true,
 ): TopicConfigValues => {
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
-    isEncodedAgain && largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
+    largestBatch > HARMLESS_BATCH_BYTES ? MAX_REQUEST_BYTES : MIN_LOAD_MESSAGE_BYTES,
   )
   const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {
@@ -201,8 +203,8 @@ export const diffTopicConfigs = (
   ...Object.fromEntries(Object.entries(want).filter(([key, value]) => have.get(key) !== value)),
 })
 
-const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): boolean =>
-  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes('delete')
+const hasPolicy = (policy: 'delete' | 'compact', configs: TopicConfigValues, defaults: BrokerConfigDefaults): boolean =>
+  (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes(policy)
 
 /**
  * Returns the size limit of a partition in bytes, or null without a limit. If the brokers' defaults are unknown,
@@ -210,7 +212,7 @@ const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefau
  */
 export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
   const bytes = Number(configs['retention.bytes'] ?? defaults?.get('log.retention.bytes') ?? -1)
-  return bytes < 0 || !hasDeletePolicy(configs, defaults) ? null : bytes
+  return bytes < 0 || !hasPolicy('delete', configs, defaults) ? null : bytes
 }
 
 /** Returns the brokers' default retention, which is negative for forever. If it is unknown, Kafka's 7 days count. */
@@ -229,9 +231,26 @@ export const getDefaultRetentionMs = (defaults: BrokerConfigDefaults): number =>
 
 /** Returns how long Kafka keeps records, in milliseconds, or null for forever. */
 export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
-  if (!hasDeletePolicy(configs, defaults)) return null
+  if (!hasPolicy('delete', configs, defaults)) return null
   const ms = Number(configs['retention.ms'] ?? getDefaultRetentionMs(defaults))
   return ms < 0 ? null : ms
+}
+
+/** Compares which records a topic keeps before and after a change of its settings. */
+export const compareRetention = (
+  before: TopicConfigValues,
+  after: TopicConfigValues,
+  defaults: BrokerConfigDefaults,
+) => {
+  const shrinks = (getLimit: typeof getRetentionMs) =>
+    (getLimit(after, defaults) ?? Number.POSITIVE_INFINITY) < (getLimit(before, defaults) ?? Number.POSITIVE_INFINITY)
+  const compacts = (configs: TopicConfigValues) => hasPolicy('compact', configs, defaults)
+  return {
+    expiresSooner: shrinks(getRetentionMs),
+    keepsFewerBytes: shrinks(getRetentionBytes),
+    beginsCompaction: compacts(after) && !compacts(before),
+    staysCompacted: compacts(after) && compacts(before),
+  }
 }
 
 /** Describes the retention, as in `7 d and 1 GiB for each partition`. The text is empty without a limit. */
@@ -330,10 +349,7 @@ export const findDeclaredLoss = (
   partitions: readonly PartitionRecords[],
   now: Instant,
 ) => {
-  const compacts = (configs: TopicConfigValues) =>
-    (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').includes('compact')
-  const isShorter = (get: typeof getRetentionMs) =>
-    (get(declared, defaults) ?? Number.POSITIVE_INFINITY) < (get(former, defaults) ?? Number.POSITIVE_INFINITY)
+  const { expiresSooner, keepsFewerBytes, beginsCompaction } = compareRetention(former, declared, defaults)
   const [age, size] = [getRetentionMs(declared, defaults), getRetentionBytes(declared, defaults)]
   const origin = (key: string) => (declared[key] === undefined ? 'default' : 'declared')
   const byAge = `the ${origin('retention.ms')} retention of ${formatDuration(age ?? 0)}`
@@ -343,11 +359,9 @@ export const findDeclaredLoss = (
     if (age !== null && segments.some(({ segment }) => segment.minTimestamp < now + EXPIRY_HORIZON_MS - age))
       return `records are beyond ${byAge}, or will be within ${formatDuration(EXPIRY_HORIZON_MS)}`
     if (size !== null && bytes > size) return `records are beyond ${bySize}`
-    if (isShorter(getRetentionMs)) return `${byAge} is shorter than before`
-    if (isShorter(getRetentionBytes)) return `${bySize} is lower than before`
-    return compacts(declared) && !compacts(former)
-      ? `the ${origin('cleanup.policy')} cleanup.policy compacts it, unlike before`
-      : null
+    if (expiresSooner) return `${byAge} is shorter than before`
+    if (keepsFewerBytes) return `${bySize} is lower than before`
+    return beginsCompaction ? `the ${origin('cleanup.policy')} cleanup.policy compacts it, unlike before` : null
   }
 
   const losing = partitions.flatMap((stored) => {

@@ -262,7 +262,7 @@ const hasRecordsOfBackup = async (
   )
     return false
 
-  const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
+  const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents, { isForecast: true })
   if (!('target' in planned)) return false
 
   // `was` is `there` for a topic that already exists, and has no other records than those of the backup.
@@ -361,7 +361,7 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
     why: 'Problems with the restore must show up before the cluster is built.',
     budget: { expected: seconds(10), deadline: hours(12) },
     resolve: async (world) => {
-      const planned = await resolveRestorePlan(world, options, open, getFutureContents)
+      const planned = await resolveRestorePlan(world, options, open, getFutureContents, { isForecast: true })
       if (!('target' in planned)) return planned
       const { topics, records, partitions: plans, forecast, diskWarning } = planned.target
       const { archives } = await open(world, world.clock.deadline(hours(12)))

@@ -5,8 +5,9 @@
 import type { ArchiveManifest, BackupMetadata } from '../../backup/format/manifest.ts'
 import { metadataToInventory, toInventoryTopic } from '../../backup/read/backup-inventory.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import { nameRefusedSetting, type RestoreChain, type RestoreOptions } from '../../backup/restore/options.ts'
+import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
+import { decodeRefusedSettings } from '../../backup/restore/refused-settings.ts'
 import type { RestoreRun } from '../../backup/restore/restore-run.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
@@ -29,6 +30,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
 import {
   findDeclaredTopic,
+  findTopicOverrides,
   indexStoredPartitions,
   indexTopicPlans,
   restoresData,
@@ -70,7 +72,7 @@ type DifferenceClass = 'missing' | 'to-do' | 'not-requested' | 'explained'
 
 type PartitionPlans = PartitionMap<PartitionRestorePlan>
 
-/** Without reading records, only the segments that end before --to-time can be counted. The plan has read the others. */
+/** Counts the records that a partition should get. Only the plan has read the segments that reach past --to-time. */
 const countExpectedRecords = ({ toTime }: RestoreOptions, stored: StoredPartition, planned = 0): number => {
   if (toTime === null || stored.maxTimestamp <= toTime) return stored.records
   const certain = sumBy(stored.segments, ({ segment }) => (segment.maxTimestamp <= toTime ? segment.records : 0))
@@ -95,6 +97,7 @@ const buildExpected = (facts: RestoreFacts, selected: readonly TopicToRestore[],
       wanted,
       (live ?? source).replicationFactor,
       findBrokerDefaults(now.contents),
+      restoresData(facts) ? null : findTopicOverrides(now, name),
     )
     const portable = Object.entries(configs).filter(([key]) => key in wanted)
     return toInventoryTopic({ ...source, configs: Object.fromEntries(portable) }, logs)
@@ -138,10 +141,11 @@ type TopicItem = Extract<MissingItem, { topic: string }>
  * Whether a verification against this plan accounts for the setting. It has seen the planned value, or a retention that
  * is suspended until the operator agrees. Or else the plan has announced that the cluster refuses the value.
  */
-const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'topic-setting'>): boolean => {
-  const name = nameRefusedSetting(topic, key, value)
-  return indexTopicPlans(plan).get(topic)?.final[key] === value || plan.notRestored.some(({ what }) => what === name)
-}
+const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'topic-setting'>): boolean =>
+  indexTopicPlans(plan).get(topic)?.final[key] === value ||
+  decodeRefusedSettings(plan).some(
+    (refused) => refused.topic === topic && refused.key === key && refused.value === value,
+  )
 
 /** Returns the test for whether a difference in a topic is explained. */
 const createTopicRule = (facts: RestoreFacts, found: Inventory) => {

@@ -8,8 +8,7 @@
 // 3. Refuse if a topic would lose or change records with those settings.
 import { isDeepStrictEqual } from 'node:util'
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
-import type { NotRestoredItem, RestoreOptions } from '../../backup/restore/options.ts'
-import { nameRefusedSetting } from '../../backup/restore/options.ts'
+import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type {
   FittedTopic,
   PartitionRestoreFacts,
@@ -17,6 +16,7 @@ import type {
   TargetFit,
   TopicRestorePlan,
 } from '../../backup/restore/plan.ts'
+import { describeRefusedSetting, type RefusedSetting } from '../../backup/restore/refused-settings.ts'
 import {
   BATCH_HEADROOM_BYTES,
   DEFAULT_MAX_MESSAGE_BYTES,
@@ -39,7 +39,7 @@ import {
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { days, formatBytes, plural } from '../../units.ts'
+import { days, formatBytes, MIB, plural } from '../../units.ts'
 import { CANARY_TOPIC_PREFIX } from '../checks/canary.ts'
 import { findTopicOverrides, restoresData } from './context.ts'
 import {
@@ -154,12 +154,12 @@ const explainUnusable = async (rules: TopicRules, key: string, value: string): P
 const isEssential = (key: string, value: string): boolean => key === RETENTION || (key === POLICY && value !== 'delete')
 
 /**
- * Returns the final settings that the cluster accepts, and a report item for each of the others. `isLoaded` says
+ * Returns the final settings that the cluster accepts, and the others with the reason. `isLoaded` says
  * whether the restore loads records. Throws `UnfitTopicError` if an essential setting is not accepted.
  */
 const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: TopicRules, isLoaded: boolean) => {
   const configs: Record<string, string> = {}
-  const notRestored: NotRestoredItem[] = []
+  const refused: RefusedSetting[] = []
   for (const [key, value] of Object.entries(final)) {
     const kind = rules.verdict(key, value)?.kind
     // If the topic gets this value by default, there is nothing to set or to report.
@@ -168,9 +168,9 @@ const fitFinalSettings = async ({ target, final }: TopicRestorePlan, rules: Topi
     const why = kind === 'changeable' && isLoaded ? null : await explainUnusable(rules, key, value)
     if (why === null) configs[key] = value
     else if (isEssential(key, value)) throw new UnfitTopicError(`it cannot have ${key}=${value}: ${why}`)
-    else notRestored.push({ what: nameRefusedSetting(target, key, value), why })
+    else refused.push({ topic: target, key, value, why })
   }
-  return { configs, notRestored }
+  return { configs, refused }
 }
 
 /** Whether setting this value for the load would be irreversible, so that the topic could not get its final value. */
@@ -192,6 +192,24 @@ const chooseLoadValue = async (rules: TopicRules, key: string, values: readonly 
 /** The retention times to try for the load, longest first, on a cluster that limits retention. */
 const RETENTION_STEPS_MS = [CENTURY_MS, ...[3650, 365, 90, 30, 14, 7, 3, 1].map(days)]
 
+const findLargestBatch = ({ partitions }: FitRequest, { topic }: TopicRestorePlan): number =>
+  (partitions.get(topic) ?? []).reduce((max, { stored }) => Math.max(max, stored.largestBatch), 0)
+
+/** Returns the size limit that is enough for the batches as they are stored. */
+const computeStoredLimit = (final: TopicSettings, largestBatch: number): number =>
+  Math.max(Number(final[MAX_BYTES] ?? 0), largestBatch + BATCH_HEADROOM_BYTES, MIN_LOAD_MESSAGE_BYTES)
+
+const SIZE_STEPS_BYTES = [32, 16, 8, 4].map((size) => size * MIB)
+
+/** Lists the size limits to try for the load, from `highest` down to the lowest that lets the largest batch through. */
+const listSizeLimits = (highest: number, final: TopicSettings, largestBatch: number): readonly string[] => {
+  const stored = computeStoredLimit(final, largestBatch)
+  const higher = [highest, ...SIZE_STEPS_BYTES].filter((bytes) => bytes <= highest && bytes > stored)
+  return [...higher, stored, largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
+    String(Math.max(bytes, DEFAULT_MAX_MESSAGE_BYTES)),
+  )
+}
+
 /** Returns the settings for the load that come closest to the `usual` ones, and that the cluster accepts. */
 const fitLoadSettings = async (usual: TopicSettings, final: TopicSettings, rules: TopicRules, largestBatch: number) => {
   const load: Record<string, string> = {}
@@ -200,16 +218,13 @@ const fitLoadSettings = async (usual: TopicSettings, final: TopicSettings, rules
     if (value !== undefined) load[key] = value
   }
 
-  // If the cluster refuses the usual size limit, try smaller ones that still let the largest batch through.
-  const roomy = Math.max(Number(final[MAX_BYTES] ?? 0), largestBatch + BATCH_HEADROOM_BYTES, MIN_LOAD_MESSAGE_BYTES)
-  const sizes = [roomy, largestBatch + BATCH_HEADROOM_BYTES, largestBatch].map((bytes) =>
-    String(Math.max(bytes, DEFAULT_MAX_MESSAGE_BYTES)),
-  )
-
   // The trial has tried only the lowest limit. If it could not change that, kdr could not take back a higher one.
   const isSizeFixed = rules.verdict(MAX_BYTES, String(MIN_LOAD_MESSAGE_BYTES))?.kind === 'fixed'
   for (const [key, value] of Object.entries(usual))
-    await choose(key, key === MAX_BYTES ? compact([!isSizeFixed && value, ...sizes]) : [value])
+    await choose(
+      key,
+      key === MAX_BYTES ? listSizeLimits(isSizeFixed ? 0 : Number(value), final, largestBatch) : [value],
+    )
 
   // A setting that cannot be changed later must have its final value from the beginning.
   for (const [key, value] of Object.entries(final)) if (rules.verdict(key, value)?.kind === 'fixed') load[key] = value
@@ -299,6 +314,10 @@ const fitTopic = async (
   // The rules for new topics apply to an existing topic only if the trial showed that changes are limited too.
   const limitsChanges = () =>
     [...(trial?.settings.values() ?? [])].some((all) => [...all.values()].some(({ kind }) => kind === 'fixed'))
+  // The trial has not tried a higher size limit, so the rules for new topics always decide about that.
+  const largestBatch = findLargestBatch(request, topic)
+  const isRaisedLimit = (key: string, value: string) =>
+    key === MAX_BYTES && Number(value) > computeStoredLimit(topic.final, largestBatch)
   const rules: TopicRules = {
     current,
     verdict: (key, value) => findVerdict(trial, key, value),
@@ -306,30 +325,26 @@ const fitTopic = async (
       // Do not ask if the cluster refuses the topic whatever its settings, or has already accepted this value.
       creatable === null ||
       (isAccepted && plannedConfigs.some((configs) => configs[key] === value)) ||
-      (current !== null && !limitsChanges())
+      (current !== null && !limitsChanges() && !isRaisedLimit(key, value))
         ? null
         : creation.refusal(toNewTopic(topic, { [key]: value })),
   }
 
-  const { configs: final, notRestored } = await fitFinalSettings(topic, rules, isLoaded)
+  const { configs: final, refused } = await fitFinalSettings(topic, rules, isLoaded)
   const { replicationFactor } = topic
   // If no records are loaded, `load` only lists the settings that kdr removes from an existing topic.
   if (!isLoaded) {
     const removable = Object.entries(topic.load).filter(([key]) => rules.verdict(key, null)?.kind !== 'fixed')
-    return { replicationFactor, load: Object.fromEntries(removable), final, notRestored }
+    return { replicationFactor, load: Object.fromEntries(removable), final, refused }
   }
 
-  const largestBatch = (request.partitions.get(topic.topic) ?? []).reduce(
-    (max, { stored }) => Math.max(max, stored.largestBatch),
-    0,
-  )
   const load = await fitLoadSettings(topic.load, final, rules, largestBatch)
   if (!isDeepStrictEqual(load, topic.load)) {
     assertLoadKeepsRecords(request, topic, { load, final }, rules, largestBatch)
     const why = current === null && creatable !== null ? await creation.refusal(toNewTopic(topic, load)) : null
     if (why !== null) throw new UnfitTopicError(why)
   }
-  return { replicationFactor, load, final, notRestored }
+  return { replicationFactor, load, final, refused }
 }
 
 const adviseOnUnfitTopic = (backup: string): Message =>
@@ -405,8 +420,7 @@ export const fitToTarget = async (
     try {
       const fitted = await fitTopic(request, topic, trial, creation)
       const { replicationFactor, load, final } = topic
-      if (!isDeepStrictEqual(fitted, { replicationFactor, load, final, notRestored: [] }))
-        topics.set(topic.target, fitted)
+      if (!isDeepStrictEqual(fitted, { replicationFactor, load, final, refused: [] })) topics.set(topic.target, fitted)
     } catch (error) {
       if (!(error instanceof UnfitTopicError)) throw error
       problems.push(`topic ${topic.target}: ${error.message}`)
@@ -427,13 +441,36 @@ export const fitToTarget = async (
   }
 }
 
+/** Lowers the size limits of the load until a rebuilt cluster accepts them. A rebuild has no trial, and fits no more. */
+export const fitSizeLimits = async (
+  world: ReadWorld,
+  request: FitRequest,
+  signal: AbortSignal,
+): Promise<TargetFit | null> => {
+  const raised = request.plan.topics.filter(({ load }) => Number(load[MAX_BYTES]) > MIN_LOAD_MESSAGE_BYTES)
+  const creation = new CreationRules(world, signal)
+  await creation.askAll(raised.map((topic) => toNewTopic(topic, topic.load)))
+
+  const topics = new Map<string, FittedTopic>()
+  for (const topic of raised) {
+    const { target, replicationFactor, load: usual, final } = topic
+    for (const limit of listSizeLimits(Number(usual[MAX_BYTES]), final, findLargestBatch(request, topic))) {
+      const load = { ...usual, [MAX_BYTES]: limit }
+      if ((await creation.refusal(toNewTopic(topic, load))) !== null) continue
+      if (limit !== usual[MAX_BYTES]) topics.set(target, { replicationFactor, load, final, refused: [] })
+      break
+    }
+  }
+  return topics.size === 0 ? null : { topics, unfillable: null, producer: 'unassigned' }
+}
+
 /** Lists the parts of the backup that this cluster does not accept, for the operator to see before approving. */
 export const describeTargetLimits = (
   now: Survey,
   { acls, quotas }: BackupMetadata,
   fit: TargetFit | null,
 ): readonly string[] => {
-  const settings = [...(fit?.topics.values() ?? [])].flatMap(({ notRestored }) => notRestored)
+  const settings = [...(fit?.topics.values() ?? [])].flatMap(({ refused }) => refused.map(describeRefusedSetting))
   const unsupported = isManagedService(now)
     ? describeLacks(now, compact([acls.length > 0 && 'acls', quotas.length > 0 && 'quotas']))
     : []

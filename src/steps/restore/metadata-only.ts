@@ -1,13 +1,14 @@
 // The steps that only `kdr backup restore NAME metadata` has. Its topics may be in use, and may have records that no
 // backup has. So the question shows each old and new value, and settings that delete records get their own question.
 
+import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { DELETING_KEYS, explainDeletion, type SettingChange } from '../../backup/restore/setting-changes.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { joinTruncated } from '../../collections.ts'
 import { act, type PossibleLosses, type Step, type StepResolution, verify } from '../../engine/step.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { getBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
-import { toEvidence } from '../../model/evidence.ts'
+import { type Evidence, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
@@ -138,6 +139,18 @@ export const restoreLiveSettings = (restore: RestoreContext): readonly Step[] =>
     why: 'A shorter retention or compaction also applies to the records that were written after the backup.',
   }),
 ]
+
+/** Returns the evidence of a restore without topics: the ACLs or quotas of the backup that the cluster is seen to have. */
+export const findAccessEvidence = (now: Survey, { acls, quotas }: BackupMetadata): Evidence | null => {
+  const countPresent = (part: 'acls' | 'quotas', keys: readonly string[]) => {
+    const live = getAccessPart(now, part)
+    return keys.filter((key) => live.known && live.value.has(key)).length
+  }
+  return (
+    toEvidence(countPresent('acls', acls.map(toAclKey)), 'ACL') ??
+    toEvidence(countPresent('quotas', quotas.flatMap(toQuotaKeys)), 'quota')
+  )
+}
 
 /** Builds the step that verifies a restore without topics: the cluster must have the ACLs and quotas of the backup. */
 export const verifyAclsAndQuotas = (restore: RestoreContext): Step =>

@@ -50,6 +50,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
 import {
@@ -69,7 +70,7 @@ import {
   listEarlierLoadFollowUps,
   listEarlierLoadShortfalls,
 } from './earlier-restores.ts'
-import { describeTargetLimits, fitToTarget } from './fit-target.ts'
+import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import { listExcludedRecords } from './topics-without-records.ts'
@@ -393,7 +394,8 @@ const isCutToNothing = (partitions: readonly PartitionRestoreFacts[]): boolean =
  * 2. Compare each partition with the cluster, to see what is already loaded.
  * 3. Refuse to build on an unfinished restore with other choices. Leave out the topics that are already restored and in
  *    use, and a schemas topic that must be merged instead.
- * 4. Plan the rest with `planRestore`, and plan again if the cluster needs other settings (fit-target.ts).
+ * 4. Plan the rest with `planRestore`, and plan again if the cluster needs other settings (fit-target.ts). With
+ *    `isForecast`, nothing is loaded by this plan, so kdr does not ask a rebuilt cluster what it accepts.
  * 5. Collect the notes for the operator.
  */
 export const resolveRestorePlan = async (
@@ -401,6 +403,7 @@ export const resolveRestorePlan = async (
   options: RestoreOptions,
   open: RestoreContext['open'],
   target: RestoreTarget,
+  { isForecast = false } = {},
 ): Promise<StepResolution<RestorePlan>> => {
   // `getRebuiltContents` is null for a restore into an existing cluster.
   const getRebuiltContents = typeof target === 'function' ? target : null
@@ -540,7 +543,9 @@ export const resolveRestorePlan = async (
 
   const request = { options, now, plan: usual.plan, partitions }
   const fit =
-    typeof target === 'function' ? { target: null } : await fitToTarget(world, request, target.result(), signal)
+    typeof target === 'function'
+      ? { target: isForecast || isProjected(now) ? null : await fitSizeLimits(world, request, signal) }
+      : await fitToTarget(world, request, target.result(), signal)
   if (!('target' in fit)) return fit
 
   const planned = fit.target === null ? usual : planRestore({ ...input, fit: fit.target })

@@ -6,7 +6,7 @@
 //
 // A partition that cannot be read never passes. `kdr backup verify --level record` compares every record.
 
-import { getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
+import { isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
 import { decodeGap, withoutArchiveName } from '../../backup/format/stored-reasons.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
@@ -35,7 +35,7 @@ import { KdrError } from '../../errors.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { advise, kdrNext, spellCommands } from '../../model/advice.ts'
 import { hasLoadModeConfigs, keepsLoadedRecords, type OffsetExtent } from '../../model/contents.ts'
-import { toEvidence } from '../../model/evidence.ts'
+import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { findTopicId } from '../../model/facts.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -63,6 +63,7 @@ import {
   openChosenChain,
   openStoredPartitions,
   type RestoreContext,
+  readChosenMetadata,
   restoresData,
   toStepId,
   toTargetPartition,
@@ -71,6 +72,7 @@ import {
 import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
+import { findAccessEvidence } from './metadata-only.ts'
 import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
@@ -431,15 +433,15 @@ export const reportRestore = (
         ),
       ])
 
+      const evidence = restoresNoTopic(restore.options)
+        ? findAccessEvidence(now, await readChosenMetadata(restore, world, signal))
+        : toEvidence(plan.topics.length, 'topic')
+      const statusIfWhole = evidence === null ? 'empty' : claimGoodNews('complete', evidence)
       const report: RestoreReport = {
         schema: 'kdr/restore/1',
         name,
         what: restore.options.what,
-        status: getBackupStatus({
-          status: shortfalls.length + compared.shortfalls.length > 0 ? 'incomplete' : 'complete',
-          // Without topics, the verified ACLs and quotas are the evidence.
-          topics: restoresNoTopic(restore.options) ? 1 : plan.topics.length,
-        }),
+        status: shortfalls.length + compared.shortfalls.length > 0 ? 'incomplete' : statusIfWhole,
         topics: plan.topics.length,
         records: plan.records - expired,
         offsets: plan.partitions.every(({ how }) => how === 'preserved') ? 'preserved' : 'mapped',

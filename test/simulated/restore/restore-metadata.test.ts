@@ -106,3 +106,32 @@ it('restores ACLs and quotas alone, and removes no newer ACL', async () => {
   expect(simulation.state.topics.has('empty')).toBe(false)
   expect(await readSettings('orders')).toHaveProperty(['segment.ms'], '5')
 })
+
+it.each([{}, { 'min.insync.replicas': '2' }])(
+  'leaves a topic with one replica and the settings %j as it is',
+  async (configs) => {
+    const [simulation, store] = [await openSourceCluster(), createMemoryStore()]
+    simulation.state.hooks.files = { 'min.insync.replicas': '2' }
+    await simulation.write.restore.createTopics(
+      [{ name: 'lone', partitions: 1, replicationFactor: 1, configs }],
+      NO_ABORT,
+    )
+    const name = await backUpSimulation(simulation, store)
+    const { deps, events } = composeRestore(simulation, store, { name, what: 'metadata' })
+    const { exit, why } = await executeRun(deps)
+    expect([exit, findRestoreReport(events)?.notRestored], why).toEqual(['ok', []])
+    expect(Object.fromEntries(simulation.state.topics.get('lone')?.configs ?? [])).toEqual(configs)
+  },
+)
+
+it('calls a restore of ACLs alone not complete if the cluster cannot have any', async () => {
+  const store = createMemoryStore()
+  const name = await backUpSimulation(await openSourceCluster({ rights: { acls: [APP_ACL] } }), store)
+  const { deps, events } = composeRestore(await openSourceCluster(), store, {
+    name,
+    what: 'metadata',
+    excludeTopics: ['*'],
+  })
+  await executeRun(deps)
+  expect(findRestoreReport(events)?.status).toBe('empty')
+})

@@ -163,7 +163,7 @@ const formatNotRestoredCount = ({ status, notRestored }: Pick<RestoreReport, 'st
 
 /** Returns the summary of a restore: what was restored, and what is missing. */
 export const formatRestoreReport = (
-  { name, status, topics, records, offsets, groups, notRestored }: Spelt<RestoreReport>,
+  { name, what: part, status, topics, records, offsets, groups, notRestored }: Spelt<RestoreReport>,
   columns: number,
 ): readonly string[] => [
   '',
@@ -176,8 +176,10 @@ export const formatRestoreReport = (
       ],
       [
         'offsets',
-        OFFSET_MODE_TEXTS[offsets] +
-          (offsets === 'preserved' && status !== 'incomplete' ? ': consumers continue where they were' : ''),
+        part === 'metadata'
+          ? 'not changed: a restore of metadata loads no records'
+          : OFFSET_MODE_TEXTS[offsets] +
+            (offsets === 'preserved' && status !== 'incomplete' ? ': consumers continue where they were' : ''),
       ],
       ['not restored', formatNotRestoredCount({ status, notRestored })],
     ],

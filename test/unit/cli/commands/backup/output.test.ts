@@ -149,6 +149,11 @@ describe('the report of a restore', () => {
     expect(report.lines()).toEqual(formatRestoreReport(target, 80))
   })
 
+  it('claims no preserved offsets after a restore of metadata', () => {
+    const lines = formatRestoreReport({ ...target, what: 'metadata', offsets: 'preserved' }, 80)
+    expect(lines.join()).not.toContain('preserved')
+  })
+
   it('names everything that was not restored', () => {
     const lines = formatRestoreReport(target, 80)
     expect(lines.join('\n')).toContain('- user alice: Kafka gives no SCRAM secret away')

@@ -280,7 +280,7 @@ export interface Survey {
   readonly canary: Known<CanaryResult>
   /** Set only if `kdr recover` has just tested writes. No survey writes. */
   readonly writeTest?: WriteTest
-  /** Omitted if the aspect `agreement` was not asked for, or kdr has found none. */
+  /** The lasting disagreements of the servers. Omitted without the aspect `agreement`, or if kdr has found none. */
   readonly disagreements?: readonly Disagreement[]
   /** The checks whose reads have failed, where an optional field cannot say so. Omitted if there are none. */
   readonly unfinishedChecks?: readonly UnfinishedCheck[]

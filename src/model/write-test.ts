@@ -11,7 +11,7 @@ export interface RegistryWriteOutcome extends WriteOutcome {
   readonly node: string | null
 }
 
-/** A part is null if the test did not include it. */
+/** The result of a write test. A part is null if the test did not include it. */
 export interface WriteTest {
   readonly kafka: WriteOutcome | null
   readonly registry: RegistryWriteOutcome | null

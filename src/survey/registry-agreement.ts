@@ -35,7 +35,7 @@ const subtractVersions = (keys: readonly SchemaKey[], others: readonly SchemaKey
   return keys.filter((key) => !present.has(describeSchemaVersion(key)))
 }
 
-/** Schemas that only the instance has, without a record of their deletion, are a loss of the topic and not listed. */
+/** Lists the changes in the topic that an instance has not applied. Schemas that the topic has lost are not listed. */
 const listMissedChanges = ({ stored }: RegistryView, { held, mode }: RegistryInstance): readonly string[] => {
   if (!stored.known || stored.value.isDenied || !held.known) return []
   const { keys, modes, removed = [] } = stored.value
@@ -51,7 +51,7 @@ const listMissedChanges = ({ stored }: RegistryView, { held, mode }: RegistryIns
   ])
 }
 
-/** An instance may advertise a name that kdr does not know, so the group must also have too few members. */
+/** Lists the instances outside the group. One may advertise an unknown name, so the group must also be too small. */
 const listOutsiders = ({ view: { instances, identities }, unmatched }: RegistryReading): readonly string[] => {
   const serving = instances.filter(({ member, reads }) => member !== null && isKnownTrue(reads))
   if (!identities.known || identities.value.length === 0) return []

@@ -254,7 +254,7 @@ const buildSharedFields = ({
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
-/** After a crash of its machine, a container may still have the end of an earlier run. */
+/** Returns when a container stopped. After a crash of its machine, it may have only the end of an earlier run. */
 const getStopTime = (container: DockerContainer): Pick<ClusterNode, 'stoppedAt'> => {
   const { startedAt, finishedAt } = container
   return hasProcess(container) || finishedAt === null || finishedAt < (startedAt ?? 0) ? {} : { stoppedAt: finishedAt }

@@ -14,7 +14,7 @@ interface SavedSettings {
 
 export interface SettingChange {
   readonly key: string
-  /** Null stands for a default whose value the backup lacks. */
+  /** The values in the two backups. Null stands for a default whose value the backup lacks. */
   readonly earlier: string | null
   readonly later: string | null
   readonly takesLater: boolean

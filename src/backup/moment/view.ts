@@ -41,7 +41,7 @@ const joinRows = (index: ArchiveIndex, { topic, partitions }: TopicRecords, at: 
     })
 }
 
-/** A partition that did not answer has no true log start in its row. */
+/** Returns the log start of a row, or 0 for a partition that did not answer. */
 const getLogStart = ({ gaps, logStart }: PartitionBackup): string => (gaps.some(isGapBackupFault) ? '0' : logStart)
 
 /** Returns an empty row for each partition, at the end of the first `count` spans. */

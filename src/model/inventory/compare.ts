@@ -121,7 +121,7 @@ const subtractKeys = <Owner, Value>(earlier: Keys, later: Keys) => {
 const subtractAcls = (earlier: Keys, later: Keys): readonly MissingItem[] =>
   [...earlier].flatMap((key) => (later.has(key) ? [] : { kind: 'acl', acl: parseAclKey(key) }))
 
-/** A user can log in with any number of iterations. */
+/** Lists the missing logins. Another number of iterations is no loss. */
 const subtractUsers = (earlier: Keys, later: Keys): readonly MissingOfKind<'user'>[] =>
   subtractKeys<string, number>(earlier, later).flatMap(({ owner, key, value, found }) =>
     found === null ? { kind: 'user', user: owner, mechanism: key, iterations: value } : [],

@@ -20,7 +20,7 @@ export interface InventoryPartition extends OffsetExtent {
 }
 
 export interface InventoryTopic {
-  /** Null if Kafka has no topic ids, or kdr has not kept this one. */
+  /** The topic's id. It is null if Kafka has no topic ids, or kdr has not kept this one. */
   readonly id?: string | null
   readonly partitions: readonly Known<InventoryPartition>[]
   /** The settings of the topic itself. */

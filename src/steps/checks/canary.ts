@@ -34,10 +34,10 @@ const PARALLEL_PARTITIONS = 16
  */
 const STALL_TIMEOUT_MS = seconds(45)
 
-/** The same for a cluster that looks healthy, in which nothing has just moved. */
+/** The shorter wait for a cluster that looks healthy, in which nothing has just moved. */
 const HEALTHY_STALL_TIMEOUT_MS = seconds(15)
 
-/** With `looksHealthy`, the canary waits less, and does not repeat a request that the cluster forbids. */
+/** The ports of a canary. With `looksHealthy`, it waits less, and does not repeat a forbidden request. */
 type CanaryWorld = ActWorld & { readonly looksHealthy?: true }
 
 /** Whether a permission, a policy or a setting of the cluster forbids a request. That is no failure of a broker. */

@@ -101,7 +101,7 @@ export const isInLoadMode = ({ shape }: LiveTopic): boolean =>
 export interface TopicIncident {
   readonly topic: string
   readonly foundAt: Instant
-  /** The same time, or null in a run that kdr 0.6.0 began. */
+  /** A copy of `foundAt`, or null in a run that kdr 0.6.0 began. */
   readonly chosenAt: Instant | null
   readonly clusterId: string | null
   /** The topic that the cluster had when the run began. */

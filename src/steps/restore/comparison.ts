@@ -53,7 +53,7 @@ export interface RestoreComparison {
 const PARTIAL_REASON = 'only part of the backup was restored, or the topics have new names'
 const MISSING_REASON = 'missing in the cluster after the restore'
 
-/** Only a rebuild restores these, so the login of another restore need not be able to read them. */
+/** Whether only a rebuild restores this kind. The login of another restore need not be able to read it. */
 const isRebuiltOnly = ({ kind }: { readonly kind: MissingKind }) => kind === 'user' || kind === 'broker-setting'
 
 const groupByKind = (items: readonly MissingItem[] = []) => [...groupBy(items, ({ kind }) => kind)]

@@ -10,7 +10,7 @@ import type { RestoreContext } from './context.ts'
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
   borrowed.flatMap((one) => (one.from ? [] : { what: describeParts([one]), why: 'no backup could read them' }))
 
-/** With `isLossAccepted`, the operator has accepted the loss of the records after the last backup. */
+/** Lists what the backups could not supply. `isLossAccepted` excuses the records after the last backup. */
 export const listStateShortfalls = (chain: RestoreChain, isLossAccepted: boolean): readonly Shortfall[] => {
   const { moment, rewound } = chain
   // A run of kdr 0.6.0 has no `moment`, and counts only the records that a merge has put out of reach.

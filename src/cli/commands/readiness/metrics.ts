@@ -65,7 +65,7 @@ interface MetricsInput {
   readonly facts: ReadinessFacts
   readonly judged: readonly ReadinessResult[]
   readonly groups: Known<readonly GroupProgress[]>
-  /** Omitted without a store, or if kdr could not compare the cluster with it. */
+  /** Whether a reset is open. Omitted without a store, or if kdr could not compare the cluster with it. */
   readonly isResetOpen?: boolean | undefined
 }
 

@@ -78,7 +78,7 @@ export const describeSmallLoss = ({ backup, topics, records }: SmallLoss): Messa
   advise`up to ${plural(records, 'backed-up record')} of ${joinTruncated(topics, 3)}; for details:
     ${kdr('assess', '--against', backup)}`
 
-const formatAccessRestore = (backup: string): Message =>
+export const formatAccessRestore = (backup: string): Message =>
   kdr('backup', 'restore', backup, 'metadata', '--exclude-topic', '*')
 
 /** The ACLs come first, because without them any client may be allowed to read the restored records. */

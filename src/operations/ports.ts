@@ -18,6 +18,7 @@ import type { BackupStore } from '../ports/backup-store.ts'
 import type { RunLock, RunStore } from '../ports/run-store.ts'
 import type { RunSummary } from '../report/history.ts'
 import type { RebuildOptions, RecoveryOptions } from '../scenarios/scenario.ts'
+import type { TopicRestoreNoter } from '../steps/restore/note-topic-restore.ts'
 import type { Instant } from '../units.ts'
 import type { KnownRuns, RunPlan } from './requests.ts'
 import type { LocalState, PairWorld, World } from './world.ts'
@@ -127,7 +128,7 @@ export interface OperationPorts {
   /** Returns null if no store is configured. */
   compareWithStore(world: World, survey: Survey, signal: AbortSignal): Promise<StoreEvidence | null>
   /** Tells other machines if a restore has brought back the last topics that a reset had taken. */
-  noteTopicRestore(world: World, where: string, result: RunResult): Promise<void>
+  noteTopicRestore(world: World, where: string): ReturnType<TopicRestoreNoter>
   /** Saves the schemas of a backup in a file, where a resumed run finds them again. */
   saveBackupSchemas(world: World, backup: string): Promise<RecoveryOptions['schemas']>
   exists(path: string): boolean

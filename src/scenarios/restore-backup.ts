@@ -31,6 +31,7 @@ import { liftLeftoverFence } from '../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../steps/restore/load.ts'
 import { restoreLiveSettings, verifyAclsAndQuotas } from '../steps/restore/metadata-only.ts'
 import { noteFinishedRestore } from '../steps/restore/note-restore.ts'
+import { noteTopicRestore, type TopicRestoreNoter } from '../steps/restore/note-topic-restore.ts'
 import { openTopics } from '../steps/restore/opening.ts'
 import { decideRestoreOrder } from '../steps/restore/order.ts'
 import { findRestoreOutage } from '../steps/restore/outage.ts'
@@ -83,6 +84,7 @@ export const buildRestoreRunbook = (
   source: ArchiveSource,
   sharing?: ShardedLoadSetup,
   openStore?: RecoveryStoreOpener,
+  noteLosses?: TopicRestoreNoter,
 ): Runbook<RestoreOptions> => {
   // The tasks are built more than once for a run, because kdr makes dry runs to look ahead. The cache lets them share
   // one reading of the archives.
@@ -104,7 +106,7 @@ export const buildRestoreRunbook = (
     outline: toOutline(RESTORE_STEPS),
     steps: (options) => {
       const tracker = trackRestoreTopics(options, getChainOpener(options))
-      const { plan, tasks } = wireRestore(options, tracker.open, sharing, openStore)
+      const { plan, tasks } = wireRestore(options, tracker.open, sharing, openStore, noteLosses)
       topics = () => tracker.topics(plan.valueOrNull())
       return arrangeTasks(RESTORE_STEPS, tasks)
     },
@@ -117,6 +119,7 @@ const wireRestore = (
   open: RestoreContext['open'],
   sharing?: ShardedLoadSetup,
   openStore?: RecoveryStoreOpener,
+  noteLosses?: TopicRestoreNoter,
 ) => {
   const chosenBackup = chooseBackupChain(options, open)
   const trial = tryTarget({ options, open, chosen: chosenBackup })
@@ -200,6 +203,7 @@ const wireRestore = (
     ],
     report: [
       reportRestore(restore, stages.groups, comparison),
+      ...noteTopicRestore(restore, comparison, noteLosses),
       noteFinishedRestore(restore, comparison, openStore).step,
     ],
   }

@@ -24,6 +24,7 @@ import type { DataRecoveryOptions, RecoveryStoreOpener } from '../steps/data/con
 import type { ZkSnapshotFiles } from '../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../steps/registry/assess.ts'
+import type { TopicRestoreNoter } from '../steps/restore/note-topic-restore.ts'
 import { findRestoreOutage } from '../steps/restore/outage.ts'
 import { assignBrokersToIdlessNodes } from '../survey/brokers.ts'
 import type { ProjectedDisaster } from '../survey/projection-disasters.ts'
@@ -161,6 +162,7 @@ export interface ScenarioSources {
   readonly findNewestSurvey?: NewestBackupFinder
   /** Omitted if there is no store. */
   readonly compareWithStore?: StoreComparer
+  readonly noteLosses?: TopicRestoreNoter
 }
 
 /** The archives for `kdr show`, which has chosen no backup. Steps that would read one then have no preview. */

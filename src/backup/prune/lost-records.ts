@@ -57,7 +57,14 @@ export const findLossHolds = async (
   signal: AbortSignal,
 ): Promise<readonly LossHold[]> => {
   const notes = await readAllNotes(store, signal)
-  const holds = listNotedLosses(notes, backups).map((loss): LossHold => {
+  const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | [] => {
+    const { lacking, clusterId } = loss.note
+    if (lacking !== undefined) {
+      // A cluster without backups here, such as one for a trial, has not taken the place of the old one.
+      if (!backups.some(({ cluster_id }) => cluster_id === clusterId)) return []
+      const why = `it has records of ${joinTruncated(lacking)} that a restore has not brought back`
+      return { backup: loss.backup.name, why, isOpenReset: false, topics: null }
+    }
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     if (!isOpenReset(loss)) return holdLostRecords(loss.backup.name, topics)
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`

@@ -24,7 +24,7 @@ import { isFileError, selectStateBackups } from './states.ts'
 
 export interface TruncationSearch {
   readonly store: BackupStoreReader
-  /** They must be listed before this search, so that the leaders' answers are newer than all of them. */
+  /** The backups must be listed before this search, so that the leaders' answers are newer than all of them. */
   readonly backups: readonly BackupManifest[]
   readonly notes: readonly ResetNote[]
   readonly ports: LeaderPorts
@@ -60,7 +60,7 @@ const selectComparedBackups = ({ backups, clusterId, after }: TruncationSearch):
   return selected.sort((one, other) => own.indexOf(other) - own.indexOf(one))
 }
 
-/** A restore may give the records new offsets. For its topics, it therefore replaces the backups before it. */
+/** Lists the baselines. A restore may give new offsets, so for its topics it replaces the backups before it. */
 async function* listBaselines(search: TruncationSearch, unread: string[]): AsyncGenerator<Baseline> {
   const { store, backups, notes, clusterId, table, signal } = search
   const compared = selectComparedBackups(search)
@@ -79,7 +79,7 @@ async function* listBaselines(search: TruncationSearch, unread: string[]): Async
 
   if (restore === undefined) return
   const later = compared.filter(({ date, status }) => parseInstant(date) > restore.at && status === 'complete')
-  const backup = findNotedBackup(backups, { ...restore, lastSeenAt: restore.restore.backedUpAt })
+  const backup = findNotedBackup(backups, restore)
   if (backup !== undefined && later.length <= (search.after === 'backup' ? 1 : 0))
     yield { backup, at: restore.at, topics: listLoadedTopics(restore, table) }
 }
@@ -98,6 +98,16 @@ const selectStillLacking = async (
     if (isFileError(error)) return topics
     throw error
   }
+}
+
+/** Selects the topics that an incomplete restore has left short, and that no later one has replaced and filled. */
+const selectStillUnrestored = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
+  const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
+  const topics = (note.lacking ?? []).map(
+    (name): ShrunkenTopic => ({ name, id: ids.get(name) ?? null, lost: 0, partitions: [], isEmptied: false }),
+  )
+  const unchanged = topics.filter(({ name, id }) => search.table.topic(name)?.id === id)
+  return unchanged.length > 0 ? unchanged : selectStillLacking(search, backup, topics)
 }
 
 export interface Truncation extends NotedLoss {
@@ -133,7 +143,8 @@ export const findTruncations = async (search: TruncationSearch) => {
     if (own.includes(loss.note) && (loss.state === 'open' || after === 'restore')) {
       const lacking = await selectStillLacking(search, loss.backup, loss.note.truncation?.topics ?? [])
       truncations.push({ ...loss, isNoted: true, lacking })
-    }
+    } else if (loss.note.lacking !== undefined && loss.note.clusterId === clusterId && after === 'restore')
+      truncations.push({ ...loss, isNoted: true, lacking: await selectStillUnrestored(search, loss) })
 
   const unread: string[] = []
   const excused = own.filter((note) => ['accepted', 'explained'].includes(judgeNotedLoss(note, notes)))

@@ -21,15 +21,18 @@ export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): Lo
     ),
   )
   const related = notes.filter(({ clusterId }) => clusterId === loss.clusterId || successors.has(clusterId))
-  const reasons = related.flatMap(({ closes, lastSeenAt }) =>
-    closes?.at === loss.at && lastSeenAt === loss.lastSeenAt ? closes.why : [],
-  )
+  const listReasons = (note: ResetNote) =>
+    related.flatMap(({ closes, lastSeenAt }) =>
+      closes?.at === note.at && lastSeenAt === note.lastSeenAt ? closes.why : [],
+    )
+  const reasons = listReasons(loss)
   const settling = listSettlingNotes(related, loss.lastSeenAt).filter(({ at }) => at >= loss.at)
   if (reasons.includes('accepted') || settling.some(({ kind }) => kind === 'accepted')) return 'accepted'
 
   const lost = loss.truncation && new Set(loss.truncation.topics.map(({ name }) => name))
-  const isWhole = ({ restore, lacking = [] }: ResetNote) =>
-    lacking.length === 0 && !restore?.pending.some((topic) => lost?.has(topic) ?? true)
+  const isWhole = (note: ResetNote) =>
+    (!note.lacking?.length || listReasons(note).includes('restored')) &&
+    !note.restore?.pending.some((topic) => lost?.has(topic) ?? true)
   if (reasons.includes('restored') || settling.some(isWhole)) return 'restored'
   return reasons.length + settling.length > 0 ? 'explained' : 'open'
 }
@@ -38,14 +41,15 @@ export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): Lo
 export const isResetNote = ({ truncation }: ResetNote): boolean =>
   truncation === undefined || truncation.topics.length > truncation.filled / 2
 
-/** Finds the last backup before the loss of this note. */
+/** Finds the last backup before the loss of this note, or the backup of its restore. */
 export const findNotedBackup = (
   backups: readonly BackupManifest[],
-  { truncation, formerClusterId, lastSeenAt }: ResetNote,
+  { truncation, formerClusterId, lastSeenAt, restore }: ResetNote,
 ): BackupManifest | undefined =>
   truncation === undefined
     ? selectStateBackups(backups).findLast(
-        ({ cluster_id, date }) => cluster_id === formerClusterId && parseInstant(date) <= lastSeenAt,
+        ({ cluster_id, date }) =>
+          cluster_id === formerClusterId && parseInstant(date) <= (restore?.backedUpAt ?? lastSeenAt),
       )
     : linkBackups({ backups, damaged: [] }).findStandIn(truncation.backup)
 
@@ -62,7 +66,7 @@ export const listNotedLosses = (
   backups: readonly BackupManifest[],
 ): readonly NotedLoss[] =>
   notes
-    .filter(({ kind }) => kind === 'noticed' || kind === 'truncated')
+    .filter(({ kind, lacking }) => kind === 'noticed' || kind === 'truncated' || lacking !== undefined)
     .sort((one, other) => one.at - other.at)
     .flatMap((note) => {
       const state = judgeNotedLoss(note, notes)

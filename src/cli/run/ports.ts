@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs'
 import { omitUndefined } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import type { FoundRun, OperationPorts } from '../../operations/ports.ts'
+import { tryNoteLosses } from '../../operations/resets/notes.ts'
 import type { LocalState } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { printCandidates } from '../output/candidates.ts'
@@ -18,7 +19,7 @@ import { openLocalState, openWorld } from '../wiring/world.ts'
 import { parseForcedGuards, parseGrants } from './approval.ts'
 import { compareWithStore } from './evidence.ts'
 import { readIncidentSources } from './incident.ts'
-import { noteTopicRestore } from './reset-notes.ts'
+import { toResetTarget } from './resets.ts'
 import { readSchemasFlag } from './schemas-file.ts'
 import type { SessionSettings } from './session.ts'
 import { findTeamOfRun } from './team-deps.ts'
@@ -60,8 +61,8 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
     findStopEvidence: (...request) => findStopEvidence(invocation, ...request),
     findLastLocation: (...request) => findLastLocation(invocation, ...request),
     compareWithStore: (...request) => compareWithStore(invocation, ...request),
-    noteTopicRestore: (world, where, result) =>
-      noteTopicRestore({ invocation, world, chosen: chooseStoreByLocation(invocation, where) }, result),
+    noteTopicRestore: (world, where) =>
+      tryNoteLosses(toResetTarget({ invocation, world, chosen: chooseStoreByLocation(invocation, where) }), 'restore'),
     saveBackupSchemas: async (world, backup) => {
       const { extractBackupSchemas } = await import('../wiring/backup-schemas.ts')
       return readSchemasFlag(await extractBackupSchemas(invocation, world, backup), terminal)

@@ -6,13 +6,14 @@ import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import { findLostSchemas } from '../../operations/lost-schemas.ts'
+import { compareTopics } from '../../operations/resets/compare.ts'
 import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseBackupStore, loadDecryptionKeys, openBackupStore, withoutOutageWait } from '../wiring/backup-store.ts'
-import { compareTopics } from './resets.ts'
+import { toResetTarget } from './resets.ts'
 
 const SOURCE = 'backup store'
 
@@ -56,13 +57,12 @@ export const readStoreEvidence = async (
   )
 
   const readTopics = async (): Promise<StoreEvidence['topics']> => {
-    const scanned = await scanning
+    const { chosen, ...scanned } = await scanning
     if (!complete.known) return complete
     const endpoints = compact(brokers.map(({ endpoint }) => endpoint))
     const present = { clusterId: seen.value.clusterId, topics: partitions.topics, endpoints }
     const { compared, reset, smallLoss, unread } = await compareTopics({
-      invocation,
-      world,
+      ...toResetTarget({ invocation, world, chosen }),
       ...scanned,
       present,
       table: partitions,

@@ -120,12 +120,10 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
     return { ...run, runbook: await loadRunbook(withClusterTitle(scenario, world), sources) }
   }
   const openStore = openRecoveryStore(scope, () => ports.stores.at(data.store), { getOwner: scope.getRun })
+  const noteLosses = () => ports.noteTopicRestore(world, data.store)
   return {
     ...run,
-    runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore }),
-    conclude: async (result) => {
-      if (scenario.id === 'topic') await ports.noteTopicRestore(world, data.store, result)
-      return releaseLeasesOfEndedRun(ports, data.store, result)
-    },
+    runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore, noteLosses }),
+    conclude: (result) => releaseLeasesOfEndedRun(ports, data.store, result),
   }
 }

@@ -38,19 +38,16 @@ export const prepareRestore = async (scope: RunScope, plan: RestoreRunPlan): Pro
   return {
     world,
     session,
-    runbook: buildRestoreRunbook(sources.archives, sources.sharing, sources.openStore),
+    runbook: buildRestoreRunbook(sources.archives, sources.sharing, sources.openStore, () =>
+      ports.noteTopicRestore(world, options.store),
+    ),
     options,
     need: 'look',
     continues: interrupted?.resume?.run,
     takeOver: interrupted?.takeOver,
     // Do not show the times of earlier restores, which had other sizes. kdr shows a forecast instead.
     overrides: { pastRunsSeconds: [] },
-    conclude: async (result) => {
-      await backups.conclude(result)
-      if (options.topicPrefix === null && (options.topics.length > 0 || options.what === 'metadata'))
-        await ports.noteTopicRestore(world, options.store, result)
-      return result
-    },
+    conclude: backups.conclude,
   }
 }
 

@@ -19,6 +19,7 @@ import { waitForOperators } from '../../steps/restore/declared-users.ts'
 import { noteTopicIds } from '../../steps/restore/earlier-restores.ts'
 import { liftLeftoverFence } from '../../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
+import { noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
 import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
@@ -31,7 +32,7 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
 
 /** Returns the function that builds the tasks for the options of a run. */
-export const wireTopic = ({ openStore }: ScenarioSources) => {
+export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
   const combine = cacheTopicCombiner(openStore)
   return ({ data = NO_DATA_OPTIONS }: RecoveryOptions) => {
     // The first decision finds out what has happened to the topic, and which backup has its old records.
@@ -86,7 +87,11 @@ export const wireTopic = ({ openStore }: ScenarioSources) => {
       ],
       // The groups stay fenced, because they may also read topics that are not restored.
       openTopic: liftLeftoverFence('lift-fence', () => ({ topics: [data.name], groups: [] })),
-      report: [reportRestore(restore, groups, comparison), reportTopicRecovery(incident, records)],
+      report: [
+        reportRestore(restore, groups, comparison),
+        reportTopicRecovery(incident, records),
+        ...noteTopicRestore(restore, comparison, noteLosses),
+      ],
     }
   }
 }

@@ -41,6 +41,8 @@ export const formatBackupCommand = ({ options }: Pick<RestoreContext, 'options'>
 interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerClusterId'> {
   readonly topics: readonly { readonly name: string; readonly id: string | null; readonly end: number }[]
   readonly pending: readonly string[]
+  /** The topics that an earlier restore, which this one completes, has left without all their records. */
+  readonly leftShort: readonly string[]
   /** Why kdr cannot tell whether this restore completes an earlier one. It writes no note then. */
   readonly unread: string | null
 }
@@ -82,7 +84,7 @@ const resolveFinishedRestore = async (
     id: findTopicId(now, name),
     end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
   }))
-  const common = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id, unread: null }
+  const common = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id, unread: null, leftShort: [] }
 
   const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
   const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
@@ -100,7 +102,8 @@ const resolveFinishedRestore = async (
   if (!earlier?.restore.pending.some((name) => restored.has(name))) return { nothing: 'only some topics are restored' }
   const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
   const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
-  return { target: { ...common, topics: [...kept, ...topics], pending: stillPending } }
+  const leftShort = (earlier.lacking ?? []).filter((name) => !restored.has(name))
+  return { target: { ...common, topics: [...kept, ...topics], pending: stillPending, leftShort } }
 }
 
 /** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
@@ -129,9 +132,9 @@ export const noteFinishedRestore = (
       unread === null
         ? 'write the ids of the cluster and its restored topics to the backup store'
         : 'leave the backup store unchanged, because kdr could not look for an earlier restore',
-    act: async (world, { pending, topics, clusterId, formerClusterId, unread }, stepSignal) => {
+    act: async (world, { pending, topics, clusterId, formerClusterId, unread, leftShort }, stepSignal) => {
       if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
-      const { lacking } = await comparison.getLatest(world)
+      const lacking = [...leftShort, ...(await comparison.getLatest(world)).lacking]
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
       const note: RestoreNote = {
         kind: 'restored',
@@ -142,7 +145,7 @@ export const noteFinishedRestore = (
         clusterId,
         topics: [...topics],
         restore: { backedUpAt, pending: [...pending] },
-        ...(lacking.length > 0 && { lacking: [...lacking] }),
+        ...(lacking.length > 0 && { lacking }),
       }
       const write = async (store: BackupStore, signal: AbortSignal) => {
         // A resume must not date the note after a later loss.

@@ -1,6 +1,9 @@
 // Follows every way out that the diagnosis prints, for every kind of reset, and checks what the cluster has afterwards.
 
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
+import { readAllNotes, writeResetNote } from '../../../src/backup/resets/notes.ts'
 import { hours } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -141,11 +144,54 @@ it('keeps a reset open until its ACLs and users are back too, or given up', asyn
   const backup = await backUp()
   await redeploy(false, true)(staged)
   let ending = ''
-  for (const topic of TOPICS) ending = (await run(0, `recover topic ${topic} --backup ${backup} ${GRANTS}`)).text
-  for (const text of [ending, (await run(7, 'diagnose')).text]) expect(text).toMatch(/lacks ACL .*alice.*metadata/)
+  for (const topic of TOPICS)
+    ending = (await run(topic === TOPICS.at(-1) ? 20 : 0, `recover topic ${topic} --backup ${backup} ${GRANTS}`)).text
+  for (const text of [ending.split('To do')[1], (await run(7, 'diagnose')).text])
+    expect(text).toMatch(/lacks ACL .*alice.*metadata/)
 
-  await kdr(`backup restore ${backup} metadata --exclude-topic * ${GRANTS}`)
+  expect((await kdr(`backup restore ${backup} metadata --exclude-topic * ${GRANTS}`)).text).toMatch(
+    /To do.*create SCRAM user alice.*the reset stays open/,
+  )
   expect((await run(7, 'diagnose')).text).toContain('lacks SCRAM user alice')
   await run(0, 'assess --accept-reset')
   await run(0, 'diagnose')
 })
+
+it.each(['data', 'all --topic *'])('names the metadata that is missing after a restore of %s', async (part) => {
+  const staged = await stageCluster(openCommandLine())
+  const backup = await staged.backUp()
+  await redeploy(false, true)(staged)
+  const { text } = await staged.run(0, `backup restore ${backup} ${part} --existing recreate ${GRANTS}`)
+  expect(text).toMatch(/To do.*quota consumer_byte_rate.*metadata --exclude-topic/)
+})
+
+it.each(['recover topic people --backup BACKUP', 'backup restore BACKUP all --existing recreate'])(
+  'keeps the chain of a rebuild that lacks records from a standing --forget-topic, until kdr %s',
+  async (mend) => {
+    const staged = await stageCluster(openCommandLine())
+    const { run, backUp, prune, isStored, store } = staged
+    const backup = await backUp()
+    const { cluster } = await redeploy(false, false)(staged)
+    await run(0, `recover complete-loss --backup ${backup} ${GRANTS}`)
+
+    // restore-sabotage.test.ts shows that a rebuild which has forgotten these records writes this note.
+    truncate(cluster, ['people'], 0)
+    const { openDirectoryStore } = await import('../../../src/adapters/directory/open-directory.ts')
+    const opened = await openDirectoryStore({ path: store, create: false })
+    const notes = await readAllNotes(opened, NO_ABORT)
+    rmSync(join(store, 'resets'), { recursive: true })
+    for (const note of notes) {
+      const topics = note.topics.map((topic) => (topic.name === 'people' ? { ...topic, end: 0 } : topic))
+      await writeResetNote(opened, { ...note, topics, lacking: ['people'] }, NO_ABORT)
+    }
+
+    await backUp()
+    await run(0, `backup restore ${backup} metadata ${GRANTS}`)
+    expect((await prune(' --forget-topic *')).text).toContain('records of people that a restore has not brought back')
+    await run(0, `${mend.replace('BACKUP', backup)} ${GRANTS}`)
+    expect(readValues(cluster, 'people')).toEqual(['a', 'b', 'c'])
+    await backUp()
+    await prune(' --forget-topic *')
+    expect(isStored(backup)).toBe(false)
+  },
+)

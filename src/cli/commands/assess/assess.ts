@@ -22,6 +22,7 @@ import type { RestoredPartitionReport } from '../../../judgement/loss/partition.
 import { advise, kdr } from '../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
+import { noteLosses } from '../../../operations/resets/notes.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
 import type { World } from '../../../operations/world.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
@@ -41,7 +42,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
 import { formatThousands, loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
-import { noteBackup, noteLosses } from '../../run/reset-notes.ts'
+import { noteBackup, toResetTarget } from '../../run/resets.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { saveNodes } from '../../wiring/saved-nodes.ts'
@@ -309,7 +310,11 @@ const acceptReset = async (invocation: AssessInvocation): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const chosen = chooseBackupStore(invocation)
   return withWorld(invocation, 'read', async (world) => {
-    const { reset, smallLoss } = await noteLosses({ invocation, world, chosen }, 'acceptance', interruption.signal)
+    const { reset, smallLoss } = await noteLosses(
+      toResetTarget({ invocation, world, chosen }),
+      'acceptance',
+      interruption.signal,
+    )
     const before = reset?.name ?? smallLoss?.backup ?? null
     const text =
       before === null

@@ -26,13 +26,14 @@ import { type ExitName, errorMessage, onCode, usageError } from '../../../errors
 import { describeReset } from '../../../judgement/store-evidence.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { PairSettings } from '../../../model/pair/pair.ts'
+import { tryNoteLosses } from '../../../operations/resets/notes.ts'
 import { captureSavedSurvey } from '../../../operations/saved-survey.ts'
 import type { PairWorld, World } from '../../../operations/world.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { formatBytes, formatDuration, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, createTimeoutParser, parseEffectsFlag, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
-import { tryNoteLosses } from '../../run/reset-notes.ts'
+import { toResetTarget } from '../../run/resets.ts'
 import type { Terminal } from '../../terminal.ts'
 import {
   type ChosenStore,
@@ -293,7 +294,7 @@ const protectWorld = async (
           return use(folder).finally(() => folder.close())
         },
         noteLosses: async (signal) => {
-          const reset = (await tryNoteLosses({ invocation, world, chosen }, 'check', signal))?.reset
+          const reset = (await tryNoteLosses(toResetTarget({ invocation, world, chosen }), 'check', signal))?.reset
           return reset && { backup: reset.backup, text: describeReset(reset) }
         },
         resumeCommand: kdr('backup', 'create'),

@@ -23,7 +23,7 @@ import type { Invocation } from '../../../invocation.ts'
 import type { PodInvocation } from '../../../jobs/job-spec.ts'
 import { isJobWorker, openTransferLine, type TransferLine, throttleProgress } from '../../../output/progress.ts'
 import { formatLabelledValues, formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
-import { noteBackup } from '../../../run/reset-notes.ts'
+import { noteBackup } from '../../../run/resets.ts'
 import {
   type ChosenStore,
   chooseBackupStore,

@@ -1,4 +1,4 @@
-// Writes the notes about lost data, for the commands that write to the backup store anyway. resets.ts finds the losses.
+// Writes the notes about lost data, for the commands that write to the backup store anyway. compare.ts finds the losses.
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { getGeneration } from '../../backup/read/chain-ids.ts'
 import { judgeNotedLoss } from '../../backup/resets/noted-losses.ts'
@@ -10,28 +10,21 @@ import {
   writeResetNote,
 } from '../../backup/resets/notes.ts'
 import { isUserTopic, readBackupState, selectStateBackups, sharesTopic } from '../../backup/resets/states.ts'
-import { compact } from '../../collections.ts'
-import type { RunResult } from '../../engine/interaction.ts'
-import { isRunFinal } from '../../engine/run-state.ts'
-import { EXIT_CODES, KdrError } from '../../errors.ts'
-import { adviseOnReset, describeReset, describeSmallLoss } from '../../judgement/store-evidence.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { compact, pick } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
+import { kdr } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { type Instant, parseInstant, seconds } from '../../units.ts'
-import { printWrapped } from '../output/text.ts'
-import { withoutOutageWait, withStore } from '../wiring/backup-store.ts'
-import { openLocalState } from '../wiring/world.ts'
-import { compareTopics, type ResetContext } from './resets.ts'
+import { compareTopics, type ResetContext, type ResetTarget } from './compare.ts'
 
-type NoteTarget = Pick<ResetContext, 'invocation' | 'world' | 'chosen'>
 type Comparison = Awaited<ReturnType<typeof compareTopics>>
 type NewNote = Omit<ResetNote, 'by'>
 
 /** Why kdr looks. With `acceptance`, the operator gives up what is lost. */
 type Occasion = 'backup' | 'restore' | 'acceptance' | 'check'
 
-const toClosingNote = ({ truncation: _, ...loss }: ResetNote, why: ClosingReason, at: Instant): NewNote => ({
-  ...loss,
+const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant): NewNote => ({
+  ...pick(loss, ['lastSeenAt', 'formerClusterId', 'clusterId']),
   kind: 'closed',
   at,
   topics: [],
@@ -74,7 +67,7 @@ const listNewIdNotes = (
 
 const MAX_WITNESS_TOPICS = 100
 
-/** A backup with --topic has no ids of the other topics. Without them, deleting its topics would look like a reset. */
+/** Notes the topic ids that a backup with --topic lacks. Without them, deleting its topics would look like a reset. */
 const listWitnessNotes = async (
   { store, listing, present, signal }: ResetContext,
   { notes }: Comparison,
@@ -96,11 +89,11 @@ const listWitnessNotes = async (
  * `cluster-not-seen`, and the errors of Kafka and the store.
  */
 export const noteLosses = (
-  target: NoteTarget,
+  target: ResetTarget,
   occasion: Occasion,
   signal: AbortSignal,
 ): Promise<Pick<Comparison, 'reset' | 'smallLoss'>> =>
-  withStore(withoutOutageWait(target.chosen), async (store) => {
+  target.access.withoutOutageWait().use(async (store) => {
     const { clock, kafka } = target.world.ports
     const at = clock.now()
     const listing = await scanBackupStore(store, signal)
@@ -117,7 +110,7 @@ export const noteLosses = (
     const context = { ...target, store, listing, present, table, after, signal }
     const comparison = await compareTopics(context)
 
-    const { user, host } = (await openLocalState(target.invocation.env)).actor
+    const { user, host } = (await target.openLocalState()).actor
     const write = async (notes: readonly NewNote[]) => {
       for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
     }
@@ -135,34 +128,7 @@ const NOTE_TIMEOUT_MS = seconds(15)
  * Notes the losses beside other work, and returns null if it cannot. Nothing here fails that work: credentials may
  * allow only writing or only reading, and the prune also compares the backups with each other.
  */
-export const tryNoteLosses = (
-  target: NoteTarget,
-  occasion: Occasion,
-  until = target.invocation.interruption.signal,
-) => {
+export const tryNoteLosses = (target: ResetTarget, occasion: Occasion, until = target.interrupt) => {
   const signal = target.world.ports.clock.deadline(NOTE_TIMEOUT_MS, until)
   return raceAbort(noteLosses(target, occasion, signal), signal).catch(() => null)
-}
-
-/**
- * Tells other machines if this run has brought back the last part of what was lost, and the operator if only the
- * records are back. A whole restore writes its own note.
- */
-export const noteTopicRestore = async (target: NoteTarget, { outcome, exit }: RunResult): Promise<void> => {
-  if (target.world.write === null || !isRunFinal({ outcome, exitCode: EXIT_CODES[exit].code })) return
-  const reset = (await tryNoteLosses(target, 'restore'))?.reset
-  if (reset?.lacks !== undefined)
-    printWrapped(target.invocation.terminal, advise`warning: ${describeReset(reset)}; ${adviseOnReset(reset)}`)
-}
-
-/** Warns if a new backup or saved state lacks data that an earlier backup has. */
-export const noteBackup = async (target: NoteTarget, what: 'backup' | 'saved state' = 'backup'): Promise<void> => {
-  const { terminal } = target.invocation
-  const { reset, smallLoss } = (await tryNoteLosses(target, what === 'backup' ? 'backup' : 'check')) ?? {}
-  if (reset)
-    printWrapped(
-      terminal,
-      advise`warning: ${describeReset(reset)}. The new ${what} lacks that data; ${kdr('diagnose')} lists your choices`,
-    )
-  else if (smallLoss) printWrapped(terminal, advise`warning: the cluster has lost ${describeSmallLoss(smallLoss)}`)
 }

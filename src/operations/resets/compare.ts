@@ -1,0 +1,221 @@
+// Compares a cluster with its earlier states in the backup store, and decides which of its losses are still open.
+import { areContainerAddresses } from '../../backup/choose/candidates.ts'
+import { openBackupChain } from '../../backup/read/chain.ts'
+import type { BackupListing } from '../../backup/read/links.ts'
+import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
+import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
+import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
+import { isOpenReset } from '../../backup/resets/noted-losses.ts'
+import type { ClosingReason } from '../../backup/resets/notes.ts'
+import { hasBackedUpRecords } from '../../backup/resets/records.ts'
+import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
+import { sumBy } from '../../collections.ts'
+import { countLostByTopic } from '../../engine/incident.ts'
+import { isRunFinal } from '../../engine/run-state.ts'
+import { onKdrError, unlessAborted } from '../../errors.ts'
+import type { ClusterReset, SmallLoss } from '../../judgement/store-evidence.ts'
+import { listKnownValues } from '../../model/known.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
+import { isRunOfScenario } from '../../model/run-id.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { RunStore } from '../../ports/run-store.ts'
+import { readRunSummary } from '../../report/history.ts'
+import { listWholeRestores } from '../../report/restore-records.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import type { StoreAccess } from '../ports.ts'
+import type { LocalState, World } from '../world.ts'
+
+/** A cluster and its backup store, with what this machine knows about them. */
+export interface ResetTarget {
+  readonly world: World
+  readonly access: StoreAccess
+  /** Whether the operator has named the store, instead of using the configured one. */
+  readonly isStoreNamed: boolean
+  /** Aborts when the operator interrupts kdr. */
+  readonly interrupt: AbortSignal
+  /** Whether another configured cluster has the same store. */
+  isStoreShared(): boolean
+  findPair(): Promise<PairSettings | null>
+  openLocalState(): Promise<LocalState>
+  /** Returns the runs of this machine, and those of colleagues if the store answers at once. */
+  openTeamRuns(): Promise<RunStore>
+}
+
+export interface ResetContext extends ResetTarget, Pick<TruncationSearch, 'table' | 'after'> {
+  readonly store: BackupStoreReader
+  readonly listing: BackupListing
+  readonly present: ClusterIds & { readonly endpoints: readonly string[] }
+  readonly signal: AbortSignal
+}
+
+/** Whether a broker is seen to run since before this time. A backup of that time with another id is then not its own. */
+const hasBrokerSince = async ({ world, signal }: ResetContext, time: Instant): Promise<boolean> => {
+  const nodes = await world.ports.platform.members(signal).catch(() => [])
+  const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
+  return listKnownValues(brokers.map(({ startedAt }) => startedAt)).some((at) => at !== null && at < time)
+}
+
+/** Whether the cluster of this backup, which has another id, ran in this cluster's place. */
+const isFormerCluster = async (context: ResetContext, last: EarlierState): Promise<boolean> => {
+  const { endpoints, takenAt } = last
+  const { world, store, listing, present, signal } = context
+  const { settings } = world
+  const own = [...present.endpoints, ...world.endpoints, ...settings.bootstrap]
+  const hasOwnAddress = endpoints.some((address) => own.includes(address))
+  // Two Kubernetes clusters may use the same names.
+  if (context.isStoreShared()) return hasOwnAddress && !(await hasBrokerSince(context, takenAt))
+  if (hasOwnAddress) return true
+  const otherIds = new Set(listing.backups.map(({ cluster_id }) => cluster_id).filter((id) => id !== present.clusterId))
+  if (otherIds.size > 1) return false
+
+  // New hosts and a new managed cluster have new addresses too. Their clients create only the old topics again.
+  const formerTopics = new Set(listUserTopics(last))
+  const mayReplaceIt = !context.isStoreNamed && listUserTopics(present).every((topic) => formerTopics.has(topic))
+  if (mayReplaceIt && !(await hasBrokerSince(context, takenAt))) return true
+
+  if (settings.platform.kind !== 'docker') return false
+  const criteria = { isOnDocker: true, project: settings.platform.project }
+  return areContainerAddresses({ store, criteria, signal }, endpoints)
+}
+
+/** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
+const hasRestoringRun = (
+  runs: RunStore,
+  { world, present }: ResetContext,
+  { lastSeenAt }: Pick<FoundReset, 'lastSeenAt'>,
+  pair: PairSettings | null,
+  since = 0,
+): boolean => {
+  const isRestored = listWholeRestores(runs).some(({ cluster, finishedAt, report }) => {
+    const topics = report.partitions.map(({ topic, topicId }) => ({ name: topic, id: topicId }))
+    // Without topic ids, only the name and the time tie a run to this cluster.
+    const isIdentified = topics.every(({ id }) => id !== null) || (cluster === world.name && finishedAt > lastSeenAt)
+    return (
+      isIdentified &&
+      finishedAt > since &&
+      parseInstant(report.backedUpAt) <= lastSeenAt &&
+      sharesTopic({ clusterId: null, topics }, present)
+    )
+  })
+  const isFailback = (run: string): boolean => {
+    const { started, finished } = readRunSummary(runs, run)
+    return (
+      started?.cluster === pair?.name &&
+      finished !== null &&
+      isRunFinal(finished) &&
+      parseInstant(finished.at) > Math.max(lastSeenAt, since)
+    )
+  }
+  return (
+    isRestored ||
+    (pair?.primary.cluster === world.name &&
+      runs.list().some((run) => isRunOfScenario(run, 'failback') && isFailback(run)))
+  )
+}
+
+/** Returns what is left of a reset with new ids: all of it (`{}`), only metadata, or nothing (null). */
+const findRemainder = async (
+  context: ResetContext,
+  found: FoundReset,
+  pair: PairSettings | null,
+): Promise<Pick<ClusterReset, 'lacks'> | null> => {
+  const { world, access, store, present, signal } = context
+  const { kind, name } = found.before
+  if (listUserTopics(present).length === 0) return {}
+  if (hasRestoringRun((await context.openLocalState()).store, context, found, pair)) return null
+
+  const hasRecords = async () => {
+    const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
+    return hasBackedUpRecords(world.ports.kafka, present, chain, signal)
+  }
+  const isFilled = kind === 'backup' && (await hasRecords().catch(onKdrError(signal, () => false)))
+  const lacks =
+    isFilled && (await findMetadataLacks(world.ports, { store, keyring: await access.loadKeyring() }, name, signal))
+  if (lacks === null) return null
+  if (hasRestoringRun(await context.openTeamRuns(), context, found, pair)) return null
+  return lacks ? { lacks } : {}
+}
+
+const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<ClusterReset | null> => {
+  const { present, signal } = context
+  const pair = await context.findPair()
+  const { before } = found
+  const reset: ClusterReset = {
+    source: `${before.kind === 'backup' ? 'backup' : 'the saved state'} ${before.name}`,
+    name: before.name,
+    backup: before.kind === 'backup' ? before.name : null,
+    formerClusterId: before.clusterId === present.clusterId ? null : before.clusterId,
+    topics: listUserTopics(before),
+    hasTopics: listUserTopics(present).length > 0,
+    isInPair: pair !== null,
+  }
+  // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
+  return raceAbort(findRemainder(context, found, pair), signal).then(
+    (remainder) => remainder && { ...reset, ...remainder },
+    unlessAborted(context.interrupt, () => reset),
+  )
+}
+
+/** Returns why a truncation needs no report, or null if it needs one. */
+const findClosingReason = async (
+  context: ResetContext,
+  { note, state, lacking, isDisplaced }: Truncation,
+  pair: PairSettings | null,
+): Promise<ClosingReason | null> => {
+  const { world } = context
+  if (lacking.length === 0) return 'restored'
+  if (state !== 'open') return null
+  if (isDisplaced) return 'explained'
+  const isExplained = (runs: RunStore): boolean => {
+    if (hasRestoringRun(runs, context, note, pair, note.at)) return true
+    const counted = countLostByTopic(runs, world.name, note.lastSeenAt)
+    return lacking.every(({ name, lost }) => lost <= (counted.get(name) ?? 0))
+  }
+  if (isExplained((await context.openLocalState()).store)) return 'explained'
+  return isExplained(await context.openTeamRuns()) ? 'explained' : null
+}
+
+const toTruncationReset = ({ backup: { name }, lacking }: Truncation, isInPair: boolean): ClusterReset => ({
+  source: `backup ${name}`,
+  name,
+  backup: name,
+  formerClusterId: null,
+  topics: lacking.map((topic) => topic.name),
+  hasTopics: true,
+  isInPair,
+  logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
+})
+
+/** Describes a truncation as a small loss, without the topics that were deleted since. */
+const toSmallLoss = ({ table }: ResetContext, { backup, lacking }: Truncation): SmallLoss[] => {
+  const topics = lacking.filter(({ name, id }) => table.topic(name)?.id === id)
+  const records = sumBy(topics, ({ lost }) => lost)
+  return records === 0 ? [] : [{ backup: backup.name, topics: topics.map(({ name }) => name), records }]
+}
+
+/**
+ * Compares the cluster with its earlier states. `reset` and `smallLoss` are the losses to report. `found` is a reset
+ * with new ids that no note has settled, and `hasNewIds` says that it is still open.
+ */
+export const compareTopics = async (context: ResetContext) => {
+  const { world, store, listing, present, signal } = context
+  const isFormer = world.kind === 'config' ? (last: EarlierState) => isFormerCluster(context, last) : null
+  const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
+  const search = await raceAbort(findReset(store, listing, request, signal), signal)
+  const withNewIds = search.found && (await judgeNewIds(context, search.found))
+  if (withNewIds !== null)
+    return { ...search, hasNewIds: true, reset: withNewIds, smallLoss: null, truncations: [], unread: null }
+
+  const cluster = { ports: world.ports, clusterId: present.clusterId }
+  const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
+  const { truncations: all, unread } = await raceAbort(finding, signal)
+  const pair = all.length === 0 ? null : await context.findPair()
+  const truncations = await Promise.all(
+    all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, pair) })),
+  )
+  const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
+  const [reset = null] = open.filter(isOpenReset).map((one) => toTruncationReset(one, pair !== null))
+  const smallLoss = open.flatMap((one) => toSmallLoss(context, one)).at(-1) ?? null
+  return { ...search, hasNewIds: false, reset, smallLoss, truncations, unread }
+}

@@ -1,0 +1,75 @@
+// The step that ends a restore of only some topics, data or metadata, which may have brought back the last part of a
+// loss. It tells other machines if so, and the operator if only the records are back.
+import { createReceipt, perform, type Step } from '../../engine/step.ts'
+import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { type FollowUp, shortfall } from '../../model/verdict.ts'
+import { minutes, seconds } from '../../units.ts'
+import type { RestoreComparison } from './comparison.ts'
+import { type RestoreContext, restoresData } from './context.ts'
+
+/** Notes in the store which losses are over, and returns the reset that stays open. Returns null after a failure. */
+export type TopicRestoreNoter = () => Promise<{ readonly reset: ClusterReset | null } | null>
+
+interface NoteResult {
+  readonly isCompared: boolean
+  /** Set if all records of this backup are back after a reset, but not its metadata. */
+  readonly remainder: { readonly backup: string; readonly lacks: string } | null
+}
+
+const listFollowUps = (
+  restore: RestoreContext,
+  { backup, lacks }: NonNullable<NoteResult['remainder']>,
+): readonly FollowUp<Message>[] => {
+  if (!restoresData(restore))
+    return [
+      { text: `the reset stays open, because ${lacks}. To do without that`, command: kdr('assess', '--accept-reset') },
+    ]
+  const text = `since the reset, ${lacks}. To restore ACLs and quotas, and get the commands for the rest`
+  return [{ text, command: formatAccessRestore(backup) }]
+}
+
+/** Builds the step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. */
+export const noteTopicRestore = (
+  restore: RestoreContext,
+  comparison: RestoreComparison,
+  note: TopicRestoreNoter | undefined,
+): readonly Step[] => {
+  const { topics, topicPrefix, store, what, isTopicRecovery } = restore.options
+  if (note === undefined || topicPrefix !== null || (topics.length === 0 && what === 'all')) return []
+
+  const receipt = createReceipt<NoteResult>()
+  const step = perform<{ readonly store: string }, NoteResult>({
+    id: 'note-topic-restore',
+    title: 'Check whether this restore ends an earlier loss',
+    why: 'A cluster that has lost all its topics may also have lost its ACLs, users, quotas and broker settings.',
+    effect: 'probe',
+    guards: [],
+    brief: true,
+    budget: { expected: seconds(1), deadline: minutes(10) },
+    receipt,
+    isRoutine: () => receipt.value?.isCompared !== false,
+    resolve: async (world) =>
+      (await comparison.getLatest(world)).lacking.length > 0
+        ? { nothing: 'this restore lacks records' }
+        : { target: { store } },
+    preview: () => 'note in the backup store which losses are over',
+    act: async () => {
+      const reset = (await note())?.reset
+      return {
+        isCompared: reset !== undefined,
+        remainder: reset?.lacks ? { backup: reset.name, lacks: reset.lacks } : null,
+      }
+    },
+    summary: ({ isCompared, remainder }) =>
+      remainder?.lacks ??
+      (isCompared
+        ? 'compared with the backup store'
+        : 'kdr could not compare the whole cluster with the store, or not note the result'),
+    // The operator of kdr backup restore has chosen the parts, but kdr recover topic has no such choice.
+    shortfalls: () =>
+      receipt.value?.remainder && isTopicRecovery ? [shortfall('not-restored', receipt.value.remainder.lacks)] : [],
+    followUps: () => (receipt.value?.remainder ? listFollowUps(restore, receipt.value.remainder) : []),
+  })
+  return [step]
+}

@@ -22,6 +22,7 @@ const CLUSTER = [
   'src/lab/labs.ts',
 ]
 const NEEDS_NO_CLUSTER = /cli\/commands\/(completion|config|help)\b/
+const REPACK_THREAD = 'src/backup/restore/repack-thread-main.ts'
 const LAB_PROGRAMS = ['deploy/lab-programs/registry/main.ts', 'deploy/lab-programs/application/main.ts']
 
 /**
@@ -216,9 +217,17 @@ const options = {
 }
 
 rmSync('dist', { recursive: true, force: true })
+const thread = await build({
+  ...options,
+  entryPoints: [REPACK_THREAD],
+  entryNames: 'threads/[name]-[hash]',
+  plugins: [files],
+})
+const threadFile = Object.keys(thread.metafile.outputs).find((file) => file.endsWith('.js'))
 const built = await Promise.all([
   build({
     ...options,
+    define: { REPACK_THREAD_FILE: JSON.stringify(path.posix.relative('dist/parts', threadFile)) },
     entryPoints: MAIN,
     splitting: true,
     chunkNames: 'parts/[name]-[hash]',

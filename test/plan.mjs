@@ -42,7 +42,7 @@ const SLOW_FILES = take(
   // They search through random histories or damaged input.
   'unit/backup/(merge/random-histories|merge/merge-archives|create/cut|damaged-parsers)',
   'unit/(adapters/damaged-answers|config/parse-damaged)',
-  'unit/(model/batches/batch-damaged|model/batches/rewrite|survey/mirror/positions|backup/shards/plan-shards-racks)',
+  'unit/(model/batches/batch-damaged|model/batches/repack-random|survey/mirror/positions|backup/shards/plan-shards-racks)',
   // They wait for real timeouts.
   'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
   // Only a new Node has the fault that it looks for.

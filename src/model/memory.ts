@@ -37,6 +37,14 @@ export const freeChunk = ({ buffer, length }: Buffer): void => {
   if (buffer instanceof ArrayBuffer && length > 0 && buffer.byteLength === length) detach(buffer)
 }
 
+/** A Buffer arrives in another thread as a Uint8Array. */
+export const viewAsBuffer = ({ buffer, byteOffset, length }: Uint8Array): Buffer =>
+  Buffer.from(buffer, byteOffset, length)
+
+/** Copies bytes that are only a part of their memory, so that they can be moved to another thread. */
+export const toOwnMemory = (bytes: Uint8Array): Uint8Array =>
+  bytes.length === bytes.buffer.byteLength ? bytes : new Uint8Array(bytes)
+
 /** Yields the pieces, and frees each one when the next is requested. */
 export function* freeEachAfterUse(pieces: Iterable<Buffer>): Generator<Buffer> {
   for (const piece of pieces) {

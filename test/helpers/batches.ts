@@ -1,7 +1,8 @@
 // Arbitrary records, and batches changed the way brokers and transactions change them.
 import fc from 'fast-check'
 import { BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
-import type { DecodedRecord } from '../../src/model/batches/records.ts'
+import { type DecodedRecord, encodeBatches } from '../../src/model/batches/records.ts'
+import { type RepackOptions, repackBatches } from '../../src/model/batches/repack.ts'
 
 export const updateBatchCrc = (batch: Buffer): Buffer => {
   batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
@@ -64,3 +65,24 @@ export const makeStoredRecord = (offset: bigint, value: string | null, when = 1_
   value: value === null ? null : Buffer.from(value),
   headers: [],
 })
+
+/** The batches that a restore sends for a segment with these batches. */
+export const repackAll = (stored: readonly Buffer[], options: Partial<RepackOptions> = {}) => {
+  const bytes = Buffer.concat(stored)
+  const { batches } = repackBatches(bytes, {
+    averageBatchBytes: bytes.length / stored.length,
+    skip: 0,
+    toTime: null,
+    ...options,
+  })
+  return batches.map((each) =>
+    'batch' in each ? each : { batch: bytes.subarray(each.from, each.to), count: each.count },
+  )
+}
+
+/** A log of batches with two records each, which every codec can shrink. */
+export const makeTinyBatches = (count: number, codec: number): Buffer[] =>
+  Array.from({ length: count }, (_, at) => {
+    const records = [0, 1].map((index) => makeStoredRecord(BigInt(index), `${at}.${index} `.repeat(40)))
+    return toStoredBatch(encodeBatches(records, { codec, maxBytes: 1 << 20 })[0]!.batch, BigInt(2 * at))
+  })

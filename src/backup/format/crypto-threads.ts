@@ -2,16 +2,14 @@
 // Input in shared memory (SharedArrayBuffer) goes to the thread by reference. Other input is copied into shared memory
 // first, because copies that are sent to a thread would pile up there. The main thread does small jobs itself.
 import crypto from 'node:crypto'
-import { availableParallelism } from 'node:os'
 import { Worker } from 'node:worker_threads'
 import { copyIntoShared, SlabPool } from '../../model/memory.ts'
 import { KIB, MIB } from '../../units.ts'
 import { createCryptoJobs } from './crypto-jobs.ts'
 import { countBytes } from './gzip-member.ts'
+import { countUsableCores, type PoolThread, ThreadPool } from './thread-pool.ts'
 
 export const MAX_INLINE_CRYPTO_BYTES = 256 * KIB
-/** Two threads keep up with the main thread, which needs a core of its own. */
-const MAX_THREADS = availableParallelism() > 2 ? 2 : 1
 
 /**
  * The source code of a worker thread. It frees a used buffer at once by detaching it, instead of waiting for the
@@ -29,68 +27,32 @@ parentPort.on('message', ({ name, args }) => parentPort.postMessage(jobs[name](.
 const inlineJobs = createCryptoJobs(crypto, () => {})
 type CryptoJobs = typeof inlineJobs
 
-interface CryptoThread {
-  readonly worker: Worker
-  /** The waiting jobs, in the order in which the thread answers. */
-  readonly jobs: { resolve(result: unknown): void; reject(error: unknown): void }[]
-}
-
 const sharedBuffers = new SlabPool(32 * MIB)
 
-const threads: CryptoThread[] = []
-/** Whether kdr may use worker threads. It becomes false once a thread has died or could not start. */
-let canUseThreads = true
+const pool = new ThreadPool(
+  () =>
+    new Worker(WORKER_SOURCE, {
+      eval: true,
+      resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 2 },
+    }),
+)
 
-const startThread = (): CryptoThread => {
-  const worker = new Worker(WORKER_SOURCE, {
-    eval: true,
-    resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 2 },
-  })
-  const thread: CryptoThread = { worker, jobs: [] }
+let maxThreads: number | undefined
 
-  const retire = (cause: unknown): void => {
-    canUseThreads = false
-    for (const job of thread.jobs.splice(0)) job.reject(new Error('a worker thread of kdr has died', { cause }))
-  }
-
-  worker.on('error', retire).on('exit', retire)
-  worker.on('message', (result: unknown) => {
-    thread.jobs.shift()?.resolve(result)
-    // An idle thread does not keep the process alive.
-    if (thread.jobs.length === 0) worker.unref()
-  })
-  worker.unref()
-  threads.push(thread)
-  return thread
-}
-
-/**
- * Chooses an idle thread, else starts a new one up to the limit, else takes the one with the fewest jobs. Returns null
- * if the main thread should do the job.
- */
-const chooseThread = (bytes: number): CryptoThread | null => {
-  if (!canUseThreads || bytes <= MAX_INLINE_CRYPTO_BYTES) return null
-  const [leastBusy] = threads.toSorted((one, other) => one.jobs.length - other.jobs.length)
-  if (leastBusy !== undefined && (leastBusy.jobs.length === 0 || threads.length >= MAX_THREADS)) return leastBusy
-  try {
-    return startThread()
-  } catch {
-    canUseThreads = false
-    return null
-  }
+/** Returns null if the main thread should do the job. */
+const chooseThread = (bytes: number): PoolThread | null => {
+  if (bytes <= MAX_INLINE_CRYPTO_BYTES) return null
+  // Two threads keep up with the main thread, which needs a core of its own.
+  maxThreads ??= countUsableCores() > 2 ? 2 : 1
+  return pool.choose(maxThreads)
 }
 
 /** Runs a job in a thread. Rejects if the thread dies: the caller then repeats the job in the main thread. */
 const runJob = <Name extends keyof CryptoJobs>(
-  { worker, jobs }: CryptoThread,
+  thread: PoolThread,
   name: Name,
   ...args: Parameters<CryptoJobs[Name]>
-): Promise<ReturnType<CryptoJobs[Name]>> =>
-  new Promise((resolve, reject) => {
-    worker.postMessage({ name, args })
-    worker.ref()
-    jobs.push({ resolve, reject })
-  })
+): Promise<ReturnType<CryptoJobs[Name]>> => thread.run({ name, args })
 
 const isShared = ({ buffer }: Uint8Array): boolean => buffer instanceof SharedArrayBuffer
 

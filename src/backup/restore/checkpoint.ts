@@ -4,14 +4,14 @@
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import { walkBatches } from '../../model/batches/batch.ts'
+import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
-import { decodeRecordsUpTo, hasRecordsAfter } from './batch-feed.ts'
 import {
   locateRecordInSegments,
   readStoredSegment,
@@ -49,12 +49,12 @@ const MAX_KEPT_VALUE_BYTES = 64 * KIB
 export const keepBoundaryRecords = (stored: StoredPartition): Pick<StoredPartition, 'segments'> => {
   const [segments, kept] = [[...stored.segments], new Map<number, DecodedRecord>()]
   boundaryRecords.set(stored, kept)
-  // Wrap the first segment (0) and the last one (-1). The same index picks the batch, and the record in it.
+  // Wrap the first segment (0) and the last one (-1). The same index picks the record in the batch.
   for (const edge of segments.length === 0 ? [] : [0, -1]) {
     const original = segments.at(edge) as StoredSegment
     const segment: StoredSegment['archive']['segment'] = async (...args) => {
       const content = await original.archive.segment(...args)
-      const batch = [...walkBatches(content.bytes)].at(edge)
+      const batch = findEdgeBatch(content.bytes, edge === 0 ? 'first' : 'last')
       const record = copyRecord(batch && decodeRecords(batch).at(edge))
       if (record !== null && (record.value?.length ?? 0) <= MAX_KEPT_VALUE_BYTES)
         kept.set(edge === 0 ? 0 : stored.records - 1, record)

@@ -5,6 +5,7 @@ import { compact, groupBy, sumBy } from '../../collections.ts'
 import { formatBytes, MIB, type Millis, plural } from '../../units.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import { estimateFillerBytes } from './batch-feed.ts'
+import { type BatchShape, computeLoadWeight, readBatchShapes } from './batch-shapes.ts'
 import { type BrokerFreeSpace, checkRestoreDiskSpace, type PartitionSpaceNeed } from './disk-space.ts'
 import {
   describeForecast,
@@ -35,11 +36,22 @@ const toSpaceNeed = (cost: PartitionCost): PartitionSpaceNeed => ({
   bytes: cost.bytes + estimateFillerBytes(cost.filledOffsets),
 })
 
-const sumRestoreWork = (costs: readonly PartitionCost[], expiredBytes: number): RestoreWork => {
+const roundWeight = (weight: number): number => Math.round(weight * 100) / 100
+
+const sumRestoreWork = (
+  costs: readonly PartitionCost[],
+  expiredBytes: number,
+  shapes: RestoreCostInput['shapes'],
+): RestoreWork => {
   const sumBytes = (some: readonly PartitionCost[]): number => Math.round(sumBy(some, ({ bytes }) => bytes))
-  const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => ({ topic, bytes: sumBytes(own) }))
+  const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => {
+    const shape = shapes?.get(topic)
+    return { topic, bytes: sumBytes(own), weight: shape === undefined ? 1 : roundWeight(computeLoadWeight(shape)) }
+  })
+  const weightedBytes = sumBy(topics, ({ bytes, weight }) => bytes * weight)
   return {
     bytes: sumBytes(costs),
+    weight: weightedBytes === 0 ? 1 : roundWeight(weightedBytes / sumBytes(costs)),
     filledOffsets: sumBy(costs, ({ filledOffsets }) => filledOffsets),
     expiredBytes: Math.min(expiredBytes, sumBytes(costs)),
     largestTopics: topics.sort((a, b) => b.bytes - a.bytes),
@@ -80,6 +92,8 @@ export interface RestoreCostInput {
   readonly areDisksPredicted?: boolean
   /** The bytes of the chain that --retained-only would leave out. */
   readonly expiredBytes?: number
+  /** The shape of each topic's batches, by its name in the backup. */
+  readonly shapes?: ReadonlyMap<string, BatchShape>
   readonly rto?: Millis | undefined
 }
 
@@ -89,7 +103,7 @@ export interface RestoreCostInput {
  */
 export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost[], deletedTopics: number) => {
   const { options, disks, areDisksPredicted } = input
-  const work = sumRestoreWork(costs, input.expiredBytes ?? 0)
+  const work = sumRestoreWork(costs, input.expiredBytes ?? 0, input.shapes)
   const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted: deletedTopics })
   const advice = options.isTopicRecovery ? 'free disk space, or try --retained-only' : adviseOnDiskSpace(work)
   if (refused !== null && !areDisksPredicted)
@@ -115,8 +129,8 @@ export interface ChainCosts {
 }
 
 /**
- * Returns the costs of restoring a chain into an empty cluster: all topics, or those that match `globs`. Reads no
- * record.
+ * Returns the costs of restoring a chain into an empty cluster: all topics, or those that match `globs`. Reads one
+ * segment of each large topic.
  */
 export const measureChainCosts = async (
   archives: readonly RestoreArchive[],
@@ -127,7 +141,9 @@ export const measureChainCosts = async (
   const { topics } = selectTopicsToRestore(backedUpTopics, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
   const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
-  const costs = listStoredPartitions(archives, [...factors.keys()]).map((stored): PartitionCost => {
+  const partitions = listStoredPartitions(archives, [...factors.keys()])
+  const shapes = await readBatchShapes(partitions, signal)
+  const costs = partitions.map((stored): PartitionCost => {
     const base = computePreservedBaseOffset(stored, stored.records) ?? 0n
     return {
       topic: stored.topic,
@@ -139,5 +155,5 @@ export const measureChainCosts = async (
       replaced: false,
     }
   })
-  return { work: sumRestoreWork(costs, deleted?.bytes ?? 0), needs: costs.map(toSpaceNeed) }
+  return { work: sumRestoreWork(costs, deleted?.bytes ?? 0, shapes), needs: costs.map(toSpaceNeed) }
 }

@@ -1,6 +1,6 @@
 // Forecasts how long a restore takes to load its records, at the rates that earlier restores have measured. The time
-// depends on the bytes and on the number of filler records. This file also builds the texts for the forecast and for
-// the flags that would shorten the restore. All functions are pure.
+// depends on the bytes, their weight and the number of filler records. This file also builds the texts for the forecast
+// and for the flags that would shorten the restore. All functions are pure.
 import { compact } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatBytes, formatDuration, hours, type Millis, plural, seconds } from '../../units.ts'
@@ -21,12 +21,14 @@ const ASSUMED_OFFSETS_PER_SECOND = 10e6
 /** What a restore has to write, for one replica. */
 export interface RestoreWork {
   readonly bytes: number
+  /** How many times as long these bytes take as large, uncompressed records: see batch-shapes.ts. */
+  readonly weight: number
   /** The empty records that give the first record of each partition its old offset. */
   readonly filledOffsets: number
   /** The part of `bytes` that --retained-only would leave out. */
   readonly expiredBytes: number
   /** The topics with the most bytes, the largest first. */
-  readonly largestTopics: readonly { readonly topic: string; readonly bytes: number }[]
+  readonly largestTopics: readonly { readonly topic: string; readonly bytes: number; readonly weight: number }[]
 }
 
 /** The field `forecast` in the JSON output; see docs/reference/json.md. */
@@ -52,14 +54,30 @@ export const countLoadWorkers = ({ pods, shards = 1 }: LoadSettings): number => 
 export const estimateFillSeconds = (offsets: number, loads: readonly MeasuredLoad[] = []): number =>
   offsets / (loads.find((load) => load.offsetsPerSecond !== null)?.offsetsPerSecond ?? ASSUMED_OFFSETS_PER_SECOND)
 
+/**
+ * Weights within this factor count as similar. The weights hold where processors limit a load, and not where the
+ * network does, so a rate that was measured with similar batches is better than a converted one.
+ */
+const SIMILAR_WEIGHT_FACTOR = 1.5
+
+/** A load without a weight is taken to have had the same batches. */
+const hasSimilarWeight = (work: RestoreWork, { weight }: Pick<MeasuredLoad, 'weight'>): boolean =>
+  !weight || Math.max(weight / work.weight, work.weight / weight) <= SIMILAR_WEIGHT_FACTOR
+
+/** Returns the items that pass the test, or all if none does. */
+const prefer = <T>(items: readonly T[], test: (item: T) => boolean): readonly T[] =>
+  items.some(test) ? items.filter(test) : items
+
 const MAX_TRIAL_TOPICS = 10
 
 /**
- * Chooses the smallest topic that is large enough for a trial, or else the fewest topics that are large enough
- * together.
+ * Chooses the smallest topic that is large enough for a trial, if possible one with typical batches. Otherwise it
+ * chooses the fewest topics that are large enough together.
  */
-const chooseTrialTopics = (bySize: RestoreWork['largestTopics']): readonly string[] => {
-  const single = bySize.findLast(({ bytes }) => bytes >= MIN_TRIAL_BYTES)
+const chooseTrialTopics = (work: RestoreWork): readonly string[] => {
+  const bySize = work.largestTopics
+  const large = bySize.filter(({ bytes }) => bytes >= MIN_TRIAL_BYTES)
+  const single = prefer(large, (topic) => hasSimilarWeight(work, topic)).at(-1)
   if (single !== undefined) return [single.topic]
   let sum = 0
   const last = bySize.slice(0, MAX_TRIAL_TOPICS).findIndex(({ bytes }) => {
@@ -82,8 +100,13 @@ export const forecastRestore = (
 ): RestoreForecast => {
   const usable = loads.filter(({ bytes }) => bytes >= Math.min(MIN_TRIAL_BYTES, work.bytes / 2))
   const workers = settings === null ? (usable[0]?.workers ?? 1) : countLoadWorkers(settings)
-  const measured = usable.find((load) => load.workers === workers) ?? usable[0] ?? null
-  const unlimitedRate = measured && (measured.bytes / measured.seconds) * (workers / measured.workers)
+  const withSameWorkers = prefer(usable, (load) => load.workers === workers)
+  const [measured = null] = prefer(
+    prefer(withSameWorkers, ({ weight }) => weight !== null),
+    (load) => hasSimilarWeight(work, load),
+  )
+  const weightRatio = (measured?.weight ?? work.weight) / work.weight
+  const unlimitedRate = measured && (measured.bytes / measured.seconds) * (workers / measured.workers) * weightRatio
   // --rate limits each process of a restore with --shard separately, but all pods of --in-cluster together.
   const limit = (settings?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (settings?.shards ?? 1)
   const bytesPerSecond = unlimitedRate && Math.min(unlimitedRate, limit)
@@ -99,7 +122,7 @@ export const forecastRestore = (
     workers,
     isRateLimited: unlimitedRate !== null && limit < unlimitedRate,
     measured,
-    trialTopics: chooseTrialTopics(work.largestTopics),
+    trialTopics: chooseTrialTopics(work),
   }
 }
 
@@ -124,7 +147,10 @@ export const describeForecastTime = (forecast: RestoreForecast): string => {
       : `no restore has measured how long ${formatBytes(bytes)} take to load, against ${target}`
 
   const scaled = workers === measured.workers ? '' : ` with ${measured.workers} and extrapolated`
-  const basis = forecast.isRateLimited ? 'the limit of --rate' : `measured on ${measured.at.slice(0, 10)}${scaled}`
+  const converted = hasSimilarWeight(forecast, measured) ? '' : ', converted from batches of another kind'
+  const basis = forecast.isRateLimited
+    ? 'the limit of --rate'
+    : `measured on ${measured.at.slice(0, 10)}${scaled}${converted}`
   const by = workers === 1 && scaled === '' ? '' : ` by ${plural(workers, 'worker')}`
 
   return (
@@ -153,12 +179,14 @@ export const listForecastRemedies = (forecast: RestoreForecast): readonly string
   const needed = Math.max(2 * workers, Math.ceil((toSeconds(bytes) * workers) / (targetSeconds * LOAD_SHARE_OF_TARGET)))
   const byWorkers = describeSaving(`--in-cluster --workers ${needed}`, toSeconds(bytes) * (1 - workers / needed))
   const [largest, second] = forecast.largestTopics
+  // The plan of a resumed run may be from a release without weights.
+  const largestFactor = isRateLimited || largest?.weight === undefined ? 1 : largest.weight / forecast.weight
 
   return compact([
     isRateLimited ? 'a higher --rate' : byWorkers && `${byWorkers} on Kubernetes, if brokers and store keep up`,
     describeSaving('--offsets mapped', fillSeconds),
     describeSaving('--retained-only', toSeconds(forecast.expiredBytes)),
-    largest && second && describeSaving(`--exclude-topic ${largest.topic}`, toSeconds(largest.bytes)),
+    largest && second && describeSaving(`--exclude-topic ${largest.topic}`, toSeconds(largest.bytes * largestFactor)),
     second && '--first opens chosen topics early',
   ])
 }

@@ -5,11 +5,11 @@
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
+import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchivedGroupOffset } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
-import { decodeRecordsUpTo, hasRecordsAfter } from './batch-feed.ts'
 import type { RestoreArchive } from './options.ts'
 import type { PartitionRestorePlan } from './plan.ts'
 import { countDenseRecordsBefore, readStoredSegment, type StoredPartition } from './stored-partitions.ts'

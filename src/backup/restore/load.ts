@@ -304,6 +304,8 @@ class RecordLoader {
         let storedBytes = 0
         for (const [at, sender] of senders.entries()) {
           const { batch } = batches[at] as RawProduceBatch
+          // The acknowledgement frees the batch, which is empty afterwards.
+          const { length } = batch
           const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
           try {
             records += sender.handleResponse(batch, answer, now)
@@ -311,7 +313,7 @@ class RecordLoader {
             this.#cancelTopicOrThrow(sender.topic, error)
             continue
           }
-          if (answer.error === null) storedBytes += batch.length
+          if (answer.error === null) storedBytes += length
           else sender.notBefore = now + RETRY_DELAY_MS
           this.#memory -= lane.review(sender)
         }

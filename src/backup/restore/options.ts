@@ -109,6 +109,8 @@ export interface MeasuredLoad {
   /** When it ran (RFC 3339). */
   readonly at: string
   readonly bytes: number
+  /** The weight of these bytes (see `computeLoadWeight`), or null if an older kdr has loaded them. */
+  readonly weight: number | null
   readonly seconds: number
   readonly workers: number
   /**

@@ -36,6 +36,7 @@ export interface StoredPartition extends TopicPartition {
   /** The size of its largest segment. */
   readonly largestSegment: number
   readonly records: number
+  readonly batches: number
   /** The size of the batches as the brokers stored them. */
   readonly bytes: number
   readonly largestBatch: number
@@ -132,6 +133,7 @@ class ChainPartition implements StoredPartition {
   readonly topicId: string | null = null
   readonly largestSegment: number = 0
   readonly records: number = 0
+  readonly batches: number = 0
   readonly bytes: number = 0
   readonly largestBatch: number = 0
   readonly maxTimestamp: number = -1
@@ -162,6 +164,7 @@ class ChainPartition implements StoredPartition {
       first ??= BigInt(segment.baseOffset)
       last = BigInt(segment.lastOffset)
       this.records += segment.records
+      this.batches += segment.batches
       this.bytes += segment.bytes
       this.largestSegment = Math.max(this.largestSegment, segment.bytes)
       this.maxTimestamp = Math.max(this.maxTimestamp, segment.maxTimestamp)

@@ -111,17 +111,24 @@ export interface BatchView {
 export const corruptBatchError = (what: string, offset: bigint, cause?: unknown): KdrError =>
   new KdrError(`the record batch at offset ${offset} is damaged: ${what}`, { code: 'corrupt-batch', cause })
 
+/** Reads a field that is known to lie within the buffer. `readInt32BE` checks that, and takes several times as long. */
+export const readInt32 = (bytes: Buffer, at: number): number =>
+  ((bytes[at] as number) << 24) |
+  ((bytes[at + 1] as number) << 16) |
+  ((bytes[at + 2] as number) << 8) |
+  (bytes[at + 3] as number)
+
 /** Reads a timestamp as a number. That is cheaper than a bigint, which a backup would create for every batch. */
-const readTimestamp = (bytes: Buffer, at: number): number =>
-  bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
+export const readTimestamp = (bytes: Buffer, at: number): number =>
+  readInt32(bytes, at) * 2 ** 32 + (readInt32(bytes, at + 4) >>> 0)
 
 const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchView => {
   const attributes = bytes.readInt16BE(BATCH_FIELD_OFFSET.attributes)
   return {
     bytes,
     baseOffset,
-    lastOffset: baseOffset + BigInt(bytes.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta)),
-    leaderEpoch: bytes.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch),
+    lastOffset: baseOffset + BigInt(readInt32(bytes, BATCH_FIELD_OFFSET.lastOffsetDelta)),
+    leaderEpoch: readInt32(bytes, BATCH_FIELD_OFFSET.leaderEpoch),
     magic: BATCH_MAGIC,
     attributes,
     codec: attributes & BATCH_ATTRIBUTE.codec,
@@ -131,8 +138,32 @@ const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): Bat
     firstTimestamp: readTimestamp(bytes, BATCH_FIELD_OFFSET.firstTimestamp),
     maxTimestamp: readTimestamp(bytes, BATCH_FIELD_OFFSET.maxTimestamp),
     producerId,
-    count: bytes.readInt32BE(BATCH_FIELD_OFFSET.count),
+    count: readInt32(bytes, BATCH_FIELD_OFFSET.count),
   }
+}
+
+/**
+ * Checks the header of the batch at this position, and returns the position after the batch, or null if it is
+ * incomplete. Throws `corrupt-batch` or `old-message-format`.
+ */
+export const findBatchEnd = (bytes: Buffer, at: number): number | null => {
+  if (at + BATCH_FIELD_OFFSET.crc > bytes.length) return null
+  const magic = bytes.readInt8(at + BATCH_FIELD_OFFSET.magic)
+  if (magic === 0 || magic === 1)
+    throw new KdrError(`offset ${bytes.readBigInt64BE(at)} is stored in the message format of Kafka 0.10 or older`, {
+      code: 'old-message-format',
+    })
+  if (magic !== BATCH_MAGIC) throw corruptBatchError(`the magic byte is ${magic}`, bytes.readBigInt64BE(at))
+  const end = at + LOG_OVERHEAD_BYTES + readInt32(bytes, at + BATCH_FIELD_OFFSET.length)
+  if (end < at + BATCH_FIELD_OFFSET.records)
+    throw corruptBatchError('the length is impossible', bytes.readBigInt64BE(at))
+  if (end > bytes.length) return null
+  if (
+    readInt32(bytes, at + BATCH_FIELD_OFFSET.count) < 0 ||
+    readInt32(bytes, at + BATCH_FIELD_OFFSET.lastOffsetDelta) < 0
+  )
+    throw corruptBatchError('the number of records is impossible', bytes.readBigInt64BE(at))
+  return end
 }
 
 /**
@@ -142,24 +173,21 @@ const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): Bat
 export function* walkBatches(bytes: Buffer): Generator<BatchView> {
   // A DataView reads a bigint several times faster than a Buffer does.
   const longs = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
-  for (let at = 0; at + BATCH_FIELD_OFFSET.crc <= bytes.length; ) {
-    const offset = longs.getBigInt64(at)
-    const length = bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length)
-    const magic = bytes.readInt8(at + BATCH_FIELD_OFFSET.magic)
-    if (magic === 0 || magic === 1)
-      throw new KdrError(`offset ${offset} is stored in the message format of Kafka 0.10 or older`, {
-        code: 'old-message-format',
-      })
-    if (magic !== BATCH_MAGIC) throw corruptBatchError(`the magic byte is ${magic}`, offset)
-    const end = at + LOG_OVERHEAD_BYTES + length
-    if (end < at + BATCH_FIELD_OFFSET.records) throw corruptBatchError('the length is impossible', offset)
-    if (end > bytes.length) return
-    const batch = toBatchView(bytes.subarray(at, end), offset, longs.getBigInt64(at + BATCH_FIELD_OFFSET.producerId))
-    if (batch.count < 0 || batch.lastOffset < batch.baseOffset)
-      throw corruptBatchError('the number of records is impossible', offset)
-    yield batch
-    at = end
-  }
+  for (let at = 0, end = findBatchEnd(bytes, 0); end !== null; at = end, end = findBatchEnd(bytes, at))
+    yield toBatchView(
+      bytes.subarray(at, end),
+      longs.getBigInt64(at),
+      longs.getBigInt64(at + BATCH_FIELD_OFFSET.producerId),
+    )
+}
+
+/** Returns the first or the last complete batch in a buffer, without making an object for any other. */
+export const findEdgeBatch = (bytes: Buffer, edge: 'first' | 'last'): BatchView | undefined => {
+  let found = 0
+  if (edge === 'last')
+    for (let at = 0, end = findBatchEnd(bytes, 0); end !== null; at = end, end = findBatchEnd(bytes, at)) found = at
+  const [batch] = walkBatches(bytes.subarray(found))
+  return batch
 }
 
 /**
@@ -169,7 +197,7 @@ export function* walkBatches(bytes: Buffer): Generator<BatchView> {
 export const measureCompleteBatches = (bytes: Buffer): number => {
   let at = 0
   while (at + LOG_OVERHEAD_BYTES <= bytes.length) {
-    const length = bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length)
+    const length = readInt32(bytes, at + BATCH_FIELD_OFFSET.length)
     if (length < 0) return bytes.length
     if (at + LOG_OVERHEAD_BYTES + length > bytes.length) break
     at += LOG_OVERHEAD_BYTES + length

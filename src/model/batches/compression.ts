@@ -25,15 +25,21 @@ const readSnappyLength = (block: Buffer): number => {
   throw new RangeError('a block has no valid length')
 }
 
-const LZ4_MAGIC = 0x184d2204
+export const LZ4_MAGIC = 0x184d2204
 /** Every byte in the length of a match stands for 255 bytes. */
 const MAX_LZ4_RATIO = 255
 /** Flags of a frame (LZ4 Frame Format 1.6): fields in its header and after each block. */
-const LZ4_FLAG = { contentSize: 0x08, contentSum: 0x04, dictionary: 0x01, blockSums: 0x10 } as const
+export const LZ4_FLAG = {
+  contentSize: 0x08,
+  contentSum: 0x04,
+  dictionary: 0x01,
+  blockSums: 0x10,
+  independentBlocks: 0x20,
+} as const
 /** A block with this bit in its length is not compressed. */
-const LZ4_UNCOMPRESSED_BIT = 0x80000000
+export const LZ4_UNCOMPRESSED_BIT = 0x80000000
 
-const computeLz4HeaderBytes = (flags: number): number =>
+export const computeLz4HeaderBytes = (flags: number): number =>
   7 + ((flags & LZ4_FLAG.contentSize) === 0 ? 0 : 8) + ((flags & LZ4_FLAG.dictionary) === 0 ? 0 : 4)
 
 /**
@@ -58,7 +64,7 @@ const computeLz4MaxSize = (frame: Buffer): number => {
 }
 
 /** The content of an LZ4 frame whose only block is not compressed, as a view of the frame; null for any other frame. */
-const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
+export const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
   if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) return null
   const flags = frame.readUInt8(4)
   if ((flags & (LZ4_FLAG.blockSums | LZ4_FLAG.contentSum | LZ4_FLAG.contentSize)) !== 0) return null
@@ -152,18 +158,20 @@ export const MAX_UNCOMPRESSED_BYTES = 256 * MIB
 type BufferTransform = (data: Buffer) => Buffer
 
 interface BatchCodec {
-  readonly decompress: BufferTransform
+  /** Throws if the content may be larger than `limit`. */
+  readonly decompress: (data: Buffer, limit: number) => Buffer
   /** The compressor, or null if this Node version has none for the codec. */
   readonly compress: BufferTransform | null
 }
 
 export const CODEC_GZIP = 1
-const CODEC_LZ4 = 3
+export const CODEC_SNAPPY = 2
+export const CODEC_LZ4 = 3
 export const CODEC_ZSTD = 4
 
 /** The first bytes of the frame format of snappy-java, which is named Xerial after that library's project. */
-const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
-const XERIAL_HEADER_BYTES = 16
+export const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
+export const XERIAL_HEADER_BYTES = 16
 /** The block size of snappy-java. */
 const XERIAL_BLOCK_BYTES = 32 * KIB
 
@@ -184,9 +192,8 @@ const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
   return blocks
 }
 
-const checkClaimedSize = (claimed: number): void => {
-  if (claimed > MAX_UNCOMPRESSED_BYTES)
-    throw new RangeError(`the content is larger than ${MAX_UNCOMPRESSED_BYTES} bytes`)
+const checkClaimedSize = (claimed: number, limit: number): void => {
+  if (claimed > limit) throw new RangeError(`the content is larger than ${limit} bytes`)
 }
 
 const encodeInt32 = (value: number): Buffer => {
@@ -211,9 +218,9 @@ const loadSnappy = (): BatchCodec => {
     compressSync: BufferTransform
   }
   return {
-    decompress: (data) => {
+    decompress: (data, limit) => {
       const blocks = splitSnappyBlocks(data)
-      checkClaimedSize(sumBy(blocks, readSnappyLength))
+      checkClaimedSize(sumBy(blocks, readSnappyLength), limit)
       return blocks.length === 1
         ? snappy.uncompressSync(blocks[0] as Buffer)
         : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
@@ -227,33 +234,42 @@ const loadLz4 = (): BatchCodec => {
     decompressFrameSync: BufferTransform
     compressFrameSync: BufferTransform
   }
-  const decompress = (data: Buffer): Buffer => {
-    checkClaimedSize(computeLz4MaxSize(data))
+  const decompress = (data: Buffer, limit: number): Buffer => {
+    checkClaimedSize(computeLz4MaxSize(data), limit)
     return lz4.decompressFrameSync(data)
   }
   return { decompress, compress: (data) => lz4.compressFrameSync(data) }
 }
 
-const ZLIB_LIMITS = { maxOutputLength: MAX_UNCOMPRESSED_BYTES }
+/** zlib writes its output in chunks, and leaves them as garbage if it has to join them. So one should be enough. */
+const toZlibOptions = ({ length }: Buffer, maxOutputLength: number) => ({
+  maxOutputLength,
+  chunkSize: Math.min(4 * MIB, Math.max(KIB, 4 * length)),
+})
 
 const loadZstd = (): BatchCodec => {
   // Part of node:zlib since 22.15 and 23.8.
   const zlib = require('node:zlib') as {
-    zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer
+    zstdDecompressSync?: (data: Buffer, options: ReturnType<typeof toZlibOptions>) => Buffer
     zstdCompressSync?: BufferTransform
   }
   const { zstdDecompressSync, zstdCompressSync } = zlib
-  if (zstdDecompressSync === undefined)
-    return { decompress: (data) => decompressZstdInJs(data, MAX_UNCOMPRESSED_BYTES), compress: null }
-  return { decompress: (data) => zstdDecompressSync(data, ZLIB_LIMITS), compress: zstdCompressSync ?? null }
+  if (zstdDecompressSync === undefined) return { decompress: decompressZstdInJs, compress: null }
+  return {
+    decompress: (data, limit) => zstdDecompressSync(data, toZlibOptions(data, limit)),
+    compress: zstdCompressSync ?? null,
+  }
 }
 
 const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: () => BatchCodec }>> = {
   [CODEC_GZIP]: {
     name: 'gzip',
-    load: () => ({ decompress: (data) => gunzipSync(data, ZLIB_LIMITS), compress: (data) => gzipSync(data) }),
+    load: () => ({
+      decompress: (data, limit) => gunzipSync(data, toZlibOptions(data, limit)),
+      compress: (data) => gzipSync(data),
+    }),
   },
-  2: { name: 'snappy', load: loadSnappy },
+  [CODEC_SNAPPY]: { name: 'snappy', load: loadSnappy },
   [CODEC_LZ4]: { name: 'lz4', load: loadLz4 },
   [CODEC_ZSTD]: { name: 'zstd', load: loadZstd },
 }
@@ -272,23 +288,14 @@ const getCodec = (number: number): BatchCodec & { readonly name: string } => {
 }
 
 /**
- * Returns the content without copying it, if it is stored uncompressed. That includes an LZ4 frame that could not make
- * it smaller. Returns null for compressed data.
- */
-export const viewIfUncompressed = (codec: number, data: Buffer): Buffer | null => {
-  if (codec === 0) return data
-  return codec === CODEC_LZ4 ? viewUncompressedLz4(data) : null
-}
-
-/**
  * Decompresses the records of a batch. `codec` is the lowest three bits of the batch's attributes, and 0 means none.
  * Throws `codec-unknown` or `corrupt-batch`.
  */
-export const decompressRecords = (codec: number, data: Buffer): Buffer => {
+export const decompressRecords = (codec: number, data: Buffer, limit = MAX_UNCOMPRESSED_BYTES): Buffer => {
   if (codec === 0) return data
   const { decompress, name } = getCodec(codec)
   try {
-    return decompress(data)
+    return decompress(data, limit)
   } catch (error) {
     throw new KdrError(`a record batch compressed with ${name} could not be read: ${errorMessage(error)}`, {
       code: 'corrupt-batch',

@@ -2,6 +2,7 @@
 // that it cannot send as it is: one with gaps, with log append time, or of an unsuitable size. Nothing is lost: null
 // differs from empty, and headers keep their order and duplicates.
 import { KIB } from '../../units.ts'
+import { freeBuffer } from '../memory.ts'
 import {
   BATCH_ATTRIBUTE,
   BATCH_FIELD_OFFSET,
@@ -13,7 +14,7 @@ import {
 } from './batch.ts'
 import { compressRecords, decompressRecords } from './compression.ts'
 
-export const INT32_LIMIT = 0x80000000
+const INT32_LIMIT = 0x80000000
 /** Seven bytes of a varint are 49 bits, which a number holds exactly. */
 const EXACT_VARINT_BYTES = 7
 const MAX_VARINT_BYTES = 10
@@ -290,6 +291,7 @@ export const buildRecordBatch = ({ payload, ...header }: BatchHeader & { readonl
   const body = isUncompressed ? payload : compressed
   const batch = Buffer.allocUnsafe(BATCH_FIELD_OFFSET.records + body.length)
   body.copy(batch, BATCH_FIELD_OFFSET.records)
+  if (compressed !== payload) freeBuffer(compressed)
   return writeBatchHeader(batch, isUncompressed ? { ...header, codec: 0 } : header)
 }
 

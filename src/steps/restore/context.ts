@@ -294,6 +294,7 @@ export const computeCompareConcurrency = (stored: Iterable<StoredPartition>): nu
 const NO_RECORDS = {
   segments: [],
   largestSegment: 0,
+  batches: 0,
   records: 0,
   bytes: 0,
   largestBatch: 0,

@@ -9,9 +9,10 @@ import { keepBoundaryRecords, readRestoreCheckpoint } from '../../backup/restore
 import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords, type RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
+import { countRepackThreads } from '../../backup/restore/repack-threads.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
-import { compact, groupBy, unique } from '../../collections.ts'
+import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, joinAdvice, kdrNext, type Message } from '../../model/advice.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
@@ -285,6 +286,7 @@ export const loadPlannedPartitions = async (
   // `watch` is set if clients may run during the restore. It has just compared the records that are already there.
   if (watch === undefined) await verifyLoadedRecords(world, source, unfinished, now, signal)
 
+  const threads = countRepackThreads(sumBy(unfinished, (plan) => getStoredPartition(source.stored, plan).bytes))
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
     const alreadyLoaded = plan.records - Number(countUnloadedRecords(now, plan))
     const partitionBackup = getStoredPartition(source.stored, plan)
@@ -300,6 +302,7 @@ export const loadPlannedPartitions = async (
           sampled.has(plan) ? keepBoundaryRecords(partitionBackup) : partitionBackup,
           alreadyLoaded,
           timeLimit,
+          threads,
         ),
     }
   }

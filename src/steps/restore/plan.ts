@@ -6,7 +6,7 @@ import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
+import { describeZstdFallback, readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import {
   isSameRecordContent,
   readBackupRecord,
@@ -43,6 +43,7 @@ import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { advise, asNext, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
+import { countRecordsUpTo } from '../../model/batches/time-limit.ts'
 import { type ClusterContents, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { hasFacts, listAllPartitions, listVisibleTopics } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
@@ -513,8 +514,10 @@ export const resolveRestorePlan = async (
     defaults: predictBrokerDefaults(contents, getRebuiltContents === null ? null : metadata.brokerSettings),
     countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
   })
+  const shapes = await readBatchShapes(restoresData({ options }) ? [...backupPartitions.values()] : [], signal)
   const input = {
     options,
+    shapes,
     selected: inherited.topics,
     partitions,
     contents,
@@ -578,7 +581,7 @@ export const resolveRestorePlan = async (
     earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
     ...otherBackups.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
     chain.deleted && describeDeletedRecords(chain.deleted, options),
-    restoresData({ options }) && describeZstdFallback([...backupPartitions.values()]),
+    describeZstdFallback(shapes.values()),
   ])
   return {
     target: {

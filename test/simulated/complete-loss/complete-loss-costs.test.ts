@@ -102,7 +102,15 @@ it('a rebuild that has switched retention off prints one command to turn it back
 it('a rebuild applies the restore flags, and forecasts its duration in the first approval prompt from the throughput of earlier restores', async () => {
   const loss = await openLostCluster(CLUSTER)
   const measuredLoads = [
-    { run: 'trial', at: '2026-11-23T03:15:00Z', bytes: 1e9, seconds: 1e9, workers: 1, offsetsPerSecond: null },
+    {
+      run: 'trial',
+      at: '2026-11-23T03:15:00Z',
+      bytes: 1e9,
+      weight: null,
+      seconds: 1e9,
+      workers: 1,
+      offsetsPerSecond: null,
+    },
   ]
   const { exit, gates } = await recover(loss, {
     restoreRetention: true,

@@ -10,15 +10,24 @@ import { asKnown } from '../../../helpers/survey.ts'
 
 const WORK = {
   bytes: 5e12,
+  weight: 1,
   filledOffsets: 1e11,
   expiredBytes: 2e12,
   largestTopics: [
-    { topic: 'clicks', bytes: 4e12 },
-    { topic: 'orders', bytes: 2e9 },
-    { topic: 'people', bytes: 1e6 },
+    { topic: 'clicks', bytes: 4e12, weight: 1 },
+    { topic: 'orders', bytes: 2e9, weight: 1 },
+    { topic: 'people', bytes: 1e6, weight: 1 },
   ],
 }
-const TRIAL = { run: 'trial', at: '2026-11-23T03:15:00Z', bytes: 2e9, seconds: 20, workers: 1, offsetsPerSecond: null }
+const TRIAL = {
+  run: 'trial',
+  at: '2026-11-23T03:15:00Z',
+  bytes: 2e9,
+  weight: null,
+  seconds: 20,
+  workers: 1,
+  offsetsPerSecond: null,
+}
 const pods = { workers: 4, image: null, secret: null, claim: null }
 
 it.each([
@@ -33,6 +42,16 @@ it.each([
 it("the forecast of a restore's duration uses the speed of a past restore that had the same number of workers", () => {
   const loads = [TRIAL, { ...TRIAL, workers: 4, seconds: 10, offsetsPerSecond: 1e8 }]
   expect(forecastRestore(WORK, loads, { bytesPerSecond: null, pods }).seconds).toBe(26_000)
+})
+
+it('converts the rate of a trial with other batches, and prefers a trial with similar ones', () => {
+  const work = { ...WORK, filledOffsets: 0, weight: 4 }
+  const light = { ...TRIAL, weight: 1 }
+  const converted = forecastRestore(work, [light, TRIAL], null)
+  expect(converted.seconds).toBe(200_000)
+  expect(describeForecast(converted)[0]).toContain('converted from batches of another kind')
+  expect(forecastRestore(work, [light, { ...TRIAL, weight: 5 }], null).seconds).toBe(40_000)
+  expect(forecastRestore(work, [TRIAL], null).seconds).toBe(50_000)
 })
 
 it("kdr does not forecast a restore's duration from a very small past restore, and suggests a larger trial restore", () => {

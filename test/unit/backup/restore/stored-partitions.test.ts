@@ -3,7 +3,6 @@ import { describe, expect, it } from 'vitest'
 import type { ArchiveManifest, BackupChainLink } from '../../../../src/backup/format/manifest.ts'
 import { GAP_REASONS } from '../../../../src/backup/format/stored-reasons.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
-import { describeZstdFallback } from '../../../../src/backup/restore/batch-feed.ts'
 import {
   computePreservedBaseOffset,
   countDenseRecordsBefore,
@@ -51,18 +50,6 @@ const chainOf = async (...links: readonly LinkShape[]) => {
   }
   return archives
 }
-
-describe('batches that a restore must re-encode', () => {
-  it('warns that zstd batches will be written as gzip only if this Node.js version cannot write zstd', async () => {
-    const stored = listStoredPartitions(await chainOf({ start: 0n }), ['orders'])
-    expect(describeZstdFallback(stored, true)).toBeNull()
-    expect(describeZstdFallback(stored, false)).toMatch(/2 partitions, .* restored with gzip/)
-    expect(describeZstdFallback([{ ...stored[0]!, segments: [] }], false)).toBeNull()
-    expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(
-      /^in 1 partition, .* restored with gzip/,
-    )
-  })
-})
 
 describe('collecting a partition from a backup chain', () => {
   it('includes the segments and gaps of every backup', async () => {

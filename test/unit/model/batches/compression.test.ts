@@ -9,7 +9,7 @@ import {
   canCompressWith,
   compressRecords,
   decompressRecords,
-  viewIfUncompressed,
+  viewUncompressedLz4,
 } from '../../../../src/model/batches/compression.ts'
 
 const TEXT = Buffer.from('acknowledged '.repeat(40))
@@ -56,31 +56,30 @@ describe('compressRecords', () => {
   })
 })
 
-describe('viewIfUncompressed', () => {
+describe('viewUncompressedLz4', () => {
   const bytes = fc.uint8Array({ minLength: 1, maxLength: 200_000 }).map((array) => Buffer.from(array))
 
   test('returns the content of an lz4 frame that is stored uncompressed, and null for anything else', () => {
     fc.assert(
       fc.property(bytes, (data) => {
-        const plain = viewIfUncompressed(LZ4, compressRecords(LZ4, data))
+        const plain = viewUncompressedLz4(compressRecords(LZ4, data))
         if (plain !== null) expect(Buffer.compare(plain, data)).toBe(0)
       }),
     )
     const noise = randomBytes(1000)
-    expect(viewIfUncompressed(LZ4, compressRecords(LZ4, noise))).toEqual(noise)
+    expect(viewUncompressedLz4(compressRecords(LZ4, noise))).toEqual(noise)
     expect([
-      viewIfUncompressed(LZ4, compressRecords(LZ4, TEXT)),
-      viewIfUncompressed(LZ4, compressRecords(LZ4, noise).subarray(0, -1)),
-      viewIfUncompressed(LZ4, TEXT),
-      viewIfUncompressed(GZIP, TEXT),
-    ]).toEqual(Array(4).fill(null))
-    expect(viewIfUncompressed(LZ4, compressFrameSync(noise, { blockChecksums: true }))).toBeNull()
+      viewUncompressedLz4(compressRecords(LZ4, TEXT)),
+      viewUncompressedLz4(compressRecords(LZ4, noise).subarray(0, -1)),
+      viewUncompressedLz4(TEXT),
+    ]).toEqual(Array(3).fill(null))
+    expect(viewUncompressedLz4(compressFrameSync(noise, { blockChecksums: true }))).toBeNull()
   })
 
   test('returns null for a truncated frame instead of throwing', () => {
     const whole = compressRecords(LZ4, randomBytes(100))
     for (let length = 0; length < whole.length; length += 1)
-      expect(viewIfUncompressed(LZ4, whole.subarray(0, length))).toBeNull()
+      expect(viewUncompressedLz4(whole.subarray(0, length))).toBeNull()
   })
 })
 

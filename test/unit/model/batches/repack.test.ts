@@ -3,7 +3,6 @@
 import { createHash, randomBytes } from 'node:crypto'
 import zlib from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { prepareSegmentBatches, type RecordFilter } from '../../../../src/backup/restore/batch-feed.ts'
 import { buildLoadModeConfigs } from '../../../../src/backup/restore/topic-configs.ts'
 import {
   BATCH_ATTRIBUTE,
@@ -13,8 +12,9 @@ import {
 } from '../../../../src/model/batches/batch.ts'
 import { CODEC_ZSTD, canCompressWith } from '../../../../src/model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
+import type { RepackOptions } from '../../../../src/model/batches/repack.ts'
 import { MIB } from '../../../../src/units.ts'
-import { makeStoredRecord, updateBatchCrc } from '../../../helpers/batches.ts'
+import { makeStoredRecord, repackAll, updateBatchCrc } from '../../../helpers/batches.ts'
 
 const T0 = 1_767_225_600_000
 
@@ -63,8 +63,8 @@ const hollow = (bytes: Buffer): Buffer => {
   return bytes
 }
 
-const read = (batches: readonly Buffer[], shape: Partial<RecordFilter> = {}) => {
-  const pieces = [...prepareSegmentBatches(Buffer.concat(batches), batches.length, { skip: 0, toTime: null, ...shape })]
+const read = (batches: readonly Buffer[], shape: Partial<RepackOptions> = {}) => {
+  const pieces = repackAll(batches, shape)
   const views = pieces.flatMap(({ batch: bytes }) => [...walkBatches(bytes)])
   expect(views.map(({ count }) => count)).toEqual(pieces.map(({ count }) => count))
   return {
@@ -97,7 +97,6 @@ describe('preparing the stored batches of a segment for a restore', () => {
     expect(pieces.map(({ count }) => count)).toEqual([60, 6, 6])
     expect(pieces[1]?.batch).toEqual(packed)
     expect(times).toEqual(range(0, 72))
-    expect(pieces.map(({ release }) => release !== undefined)).toEqual([true, false, true])
   })
 
   it('merges lz4 batches only if lz4 did not actually compress them', () => {
@@ -151,6 +150,37 @@ describe('preparing the stored batches of a segment for a restore', () => {
     expect(times).toEqual(range(0, 50))
   })
 
+  it('merges tiny batches whatever their codec, into the codec of most compressed records', () => {
+    const codecs = [0, 3, 0, 1, 0, 3, 2]
+    const { views, times } = read(
+      range(0, 700).map((at) => batch(at * 2, at * 2 + 2, { codec: codecs[at % 7] ?? 0, size: 200 })),
+    )
+    expect(views.map(({ codec }) => codec)).toEqual([3])
+    expect(times).toEqual(range(0, 1400))
+  })
+
+  it.each([1, 2, 3])('keeps a batch and a record that are larger than a merged batch, with codec %i', (codec) => {
+    const tiny = (from: number) => range(from, from + 50).map((at) => batch(at, at + 1, { codec, size: 200 }))
+    const { views, times } = read([
+      ...tiny(0),
+      batch(50, 151, { codec }),
+      batch(151, 152, { codec, size: 600_000 }),
+      ...tiny(152),
+    ])
+    expect(times).toEqual(range(0, 202))
+    const alone = views.filter(({ count }) => count === 1).flatMap(decodeRecords)
+    expect(alone.map(({ value }) => value?.length)).toEqual([600_000])
+  })
+
+  it('refuses a batch whose last record would otherwise be taken for one of the next batch', () => {
+    const withCount = (bytes: Buffer, count: number) => {
+      bytes.writeInt32BE(count, BATCH_FIELD_OFFSET.count)
+      return bytes
+    }
+    const batches = [withCount(batch(1, 4, { codec: 3 }), 2), withCount(batch(6, 9, { codec: 3 }), 4)]
+    expect(() => read(batches)).toThrow('the record batch at offset 1 is damaged')
+  })
+
   it.each(range(0, 13))('skips the first %i records on request', (skip) => {
     const batches = [
       batch(0, 3),
@@ -186,7 +216,7 @@ it.runIf(canCompressWith(CODEC_ZSTD))(
     stored.writeInt32BE(stored.length - length - 4, length)
     stored.writeInt16BE(CODEC_ZSTD | BATCH_ATTRIBUTE.logAppendTime, attributes)
 
-    const [sent] = prepareSegmentBatches(updateBatchCrc(stored), 1, { skip: 0, toTime: null })
+    const [sent] = repackAll([updateBatchCrc(stored)])
     expect(sent?.batch.length).toBeGreaterThan(stored.length + MIB)
     expect(sent?.batch.length).toBeLessThan(Number(buildLoadModeConfigs({}, stored.length, null)['max.message.bytes']))
   },

@@ -1,0 +1,147 @@
+// Finds the shape of each topic's batches, which decides how long its bytes take to load. The manifests have the numbers
+// of batches and records. They lack the codec, so kdr reads one segment of each large topic.
+import { groupBy, sumBy } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
+import {
+  CODEC_GZIP,
+  CODEC_LZ4,
+  CODEC_SNAPPY,
+  CODEC_ZSTD,
+  canCompressWith,
+  decompressRecords,
+} from '../../model/batches/compression.ts'
+import { needsRepacking, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import { KIB, MIB, plural } from '../../units.ts'
+import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { computeAverageBatchBytes } from './batch-feed.ts'
+import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
+
+interface CodecSample {
+  /** The codec of most compressed records, or 0 if none is compressed. */
+  readonly codec: number
+  /** The size of the uncompressed records, divided by that of their batches. */
+  readonly expansion: number
+  readonly isRepacked: boolean
+}
+
+export interface BatchShape extends CodecSample {
+  readonly bytes: number
+  readonly batches: number
+  readonly records: number
+}
+
+const MIN_SAMPLED_TOPIC_BYTES = 8 * MIB
+const MAX_SAMPLED_TOPICS = 30
+const SAMPLE_CONCURRENCY = 4
+const SAMPLE_BYTES = 32 * KIB
+
+/** Examines the first batches of a segment. */
+export const sampleBatches = (segment: Buffer, averageBatchBytes: number): CodecSample => {
+  const plainBytes = new Float64Array(CODEC_ZSTD + 1)
+  let storedBytes = 0
+  for (const { codec, bytes } of walkBatches(segment)) {
+    const { length } = decompressRecords(codec, bytes.subarray(BATCH_FIELD_OFFSET.records))
+    // Larger batches that lz4 could not shrink are merged as uncompressed ones.
+    const isStored = codec === CODEC_LZ4 && length < bytes.length && averageBatchBytes >= TINY_BATCH_BYTES
+    if (!isStored) plainBytes[codec] = (plainBytes[codec] ?? 0) + length
+    storedBytes += bytes.length
+    if (storedBytes >= SAMPLE_BYTES) break
+  }
+  const expansion = sumBy(plainBytes, (bytes) => bytes) / Math.max(1, storedBytes)
+  plainBytes[0] = 0
+  return {
+    codec: plainBytes.indexOf(Math.max(...plainBytes)),
+    expansion,
+    isRepacked: needsRepacking(segment.subarray(0, storedBytes), { averageBatchBytes, skip: 0, toTime: null }),
+  }
+}
+
+/** Chooses the segment in the middle of the largest partition's bytes. */
+const chooseSegment = (partitions: readonly StoredPartition[]): StoredSegment | undefined => {
+  const largest = partitions.reduce((one, other) => (other.bytes > one.bytes ? other : one))
+  let left = largest.bytes / 2
+  return largest.segments.find(({ segment }) => {
+    left -= segment.bytes
+    return left <= 0
+  })
+}
+
+/** A run makes its plan several times. The samples of each archive are kept by the path of their segment. */
+const knownSamples = new WeakMap<StoredSegment['archive'], Map<string, CodecSample>>()
+
+/** Returns null for a segment that cannot be read. The restore reports that when it checks or loads the records. */
+const readSample = async (stored: StoredSegment | undefined, signal: AbortSignal): Promise<CodecSample | null> => {
+  if (stored === undefined) return null
+  const known = knownSamples.get(stored.archive) ?? new Map<string, CodecSample>()
+  const sample =
+    known.get(stored.segment.path) ??
+    (await withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
+      sampleBatches(bytes, computeAverageBatchBytes([stored])),
+    ).catch(onKdrError(signal, () => null)))
+  if (sample !== null) knownSamples.set(stored.archive, known.set(stored.segment.path, sample))
+  return sample
+}
+
+/** Returns the shape of each topic that has records. A topic without a sample gets the codec of the largest with one. */
+export const readBatchShapes = async (
+  stored: readonly StoredPartition[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, BatchShape>> => {
+  const topics = Array.from(
+    groupBy(stored, ({ topic }) => topic),
+    ([topic, partitions]) => ({ topic, partitions, bytes: sumBy(partitions, ({ bytes }) => bytes) }),
+  )
+    .filter(({ bytes }) => bytes > 0)
+    .sort((one, other) => other.bytes - one.bytes)
+  const large = topics.slice(0, MAX_SAMPLED_TOPICS).filter(({ bytes }) => bytes >= MIN_SAMPLED_TOPIC_BYTES)
+  const samples = await mapConcurrently(large, SAMPLE_CONCURRENCY, ({ partitions }) =>
+    readSample(chooseSegment(partitions), signal),
+  )
+  const usual = samples.find((sample) => sample !== null) ?? { codec: 0, expansion: 1 }
+
+  return new Map(
+    topics.map(({ topic, partitions, bytes }, at) => {
+      const batches = sumBy(partitions, (each) => each.batches)
+      const { codec, expansion } = samples[at] ?? usual
+      const isRepacked = samples[at]?.isRepacked === true || bytes < batches * TINY_BATCH_BYTES
+      const records = sumBy(partitions, (each) => each.records)
+      return [topic, { bytes, batches, records, codec, expansion, isRepacked }]
+    }),
+  )
+}
+
+/**
+ * The time of each part of a load, in units of the time that one byte of large, uncompressed records takes. The figures
+ * are fitted to `npm run bench -- shapes`. `batch` and `repack` apply to repacked batches. `repack` and the broker's
+ * `check` are for each uncompressed byte.
+ */
+const RECORD_COST = 80
+const UNCOMPRESSED_COSTS = { batch: 50, repack: 0, check: 0 }
+const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
+  [CODEC_GZIP]: { batch: 500, repack: 3, check: 0.7 },
+  [CODEC_SNAPPY]: { batch: 100, repack: 0.6, check: 0.2 },
+  [CODEC_LZ4]: { batch: 100, repack: 0.6, check: 0.2 },
+  [CODEC_ZSTD]: { batch: 400, repack: 1, check: 0.3 },
+}
+
+/** Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records. */
+export const computeLoadWeight = ({ bytes, batches, records, codec, expansion, isRepacked }: BatchShape): number => {
+  const costs = CODEC_COSTS[codec] ?? UNCOMPRESSED_COSTS
+  const repacking = isRepacked ? (batches * costs.batch) / bytes + expansion * costs.repack : 0
+  return 1 + (records * RECORD_COST) / bytes + expansion * costs.check + repacking
+}
+
+/** Returns a note for the operator if kdr must repack zstd batches on a Node that cannot write them, or else null. */
+export const describeZstdFallback = (
+  shapes: Iterable<BatchShape>,
+  canWriteZstd: boolean = canCompressWith(CODEC_ZSTD),
+): string | null => {
+  const topics = canWriteZstd ? 0 : [...shapes].filter((each) => each.codec === CODEC_ZSTD && each.isRepacked).length
+  if (topics === 0) return null
+  return (
+    `in ${plural(topics, 'topic')}, records that were compressed with zstd are restored with gzip, which is ` +
+    'slow: only Node 22.15 or later has zstd'
+  )
+}

@@ -1,0 +1,51 @@
+// Decides where batches are repacked. That is most of the work in a restore of small batches, so worker threads do it.
+// Starting a thread takes time, so a small restore starts none.
+import { Worker } from 'node:worker_threads'
+import { needsRepacking, type Repacked, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
+import { viewAsBuffer } from '../../model/memory.ts'
+import { KIB, MIB } from '../../units.ts'
+import { countUsableCores, ThreadPool } from '../format/thread-pool.ts'
+
+/**
+ * build.mjs sets this to the bundle of repack-thread-main.ts. The name has a hash, so an upgrade during a restore cannot
+ * start a thread of another version. Without a build, the main thread does all the work.
+ */
+declare const REPACK_THREAD_FILE: string | undefined
+
+/** A load gets one thread for each this many bytes, up to the number of cores. */
+const BYTES_PER_THREAD = 32 * MIB
+/** Each thread takes about 25 MiB of memory. */
+const MAX_THREADS = 4
+/** Up to this size, the messages would cost the main thread more than the work. */
+const MAX_INLINE_BYTES = 16 * KIB
+
+/** Returns how many threads may repack the batches of a load. On a single core, a thread would only add work. */
+export const countRepackThreads = (loadBytes: number, cores = countUsableCores()): number =>
+  cores < 2 ? 0 : Math.min(MAX_THREADS, cores, Math.floor(loadBytes / BYTES_PER_THREAD))
+
+export const openRepackPool = (file: URL): ThreadPool =>
+  new ThreadPool(() => new Worker(file, { resourceLimits: { maxYoungGenerationSizeMb: 4 } }))
+
+const bundledPool =
+  typeof REPACK_THREAD_FILE === 'string' ? openRepackPool(new URL(REPACK_THREAD_FILE, import.meta.url)) : null
+
+/** Does the same as `repackBatches`, in one of up to `threads` threads. `bytes` must not change until it has ended. */
+export const repackInThread = async (
+  bytes: Buffer,
+  options: RepackOptions,
+  threads: number,
+  pool = bundledPool,
+): Promise<Repacked> => {
+  const inline = () => repackBatches(bytes, options)
+  const thread = bytes.length > MAX_INLINE_BYTES && needsRepacking(bytes, options) ? pool?.choose(threads) : null
+  if (!thread) return inline()
+
+  // A message would copy all the memory of which the bytes are a part, unless that is shared.
+  const copy = bytes.buffer instanceof SharedArrayBuffer ? null : new Uint8Array(bytes)
+  const job = thread.run<Repacked>({ bytes: copy ?? bytes, options }, copy === null ? [] : [copy.buffer])
+  const { batches, skip } = await job.catch(inline)
+  return {
+    batches: batches.map((each) => ('batch' in each ? { ...each, batch: viewAsBuffer(each.batch) } : each)),
+    skip,
+  }
+}

@@ -1,0 +1,44 @@
+// The main thread stands in for a worker thread that does not start, so other tests would pass with a broken one.
+import { once } from 'node:events'
+import { readdirSync, readFileSync } from 'node:fs'
+import type { Worker } from 'node:worker_threads'
+import { expect, it, onTestFinished } from 'vitest'
+import { openRepackPool, repackInThread } from '../../src/backup/restore/repack-threads.ts'
+import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
+import { canCompressWith } from '../../src/model/batches/compression.ts'
+import { repackBatches } from '../../src/model/batches/repack.ts'
+import { makeTinyBatches } from '../helpers/batches.ts'
+
+const PARTS = new URL('../../dist/parts/', import.meta.url)
+const [threadFile = ''] = readdirSync(PARTS)
+  .filter((name) => name.endsWith('.js'))
+  .flatMap(
+    (name) => /[./]*threads\/[\w-]+\.js/.exec(readFileSync(new URL(name, PARTS), 'utf8').replaceAll('\\\n', '')) ?? [],
+  )
+
+const OPTIONS = { averageBatchBytes: 200, skip: 3, toTime: null }
+const segment = Buffer.concat([0, 1, 2, 3, 4].filter(canCompressWith).flatMap((codec) => makeTinyBatches(100, codec)))
+
+it('repacks every codec in the built thread, from shared and from other memory', async () => {
+  const pool = openRepackPool(new URL(threadFile, PARTS))
+  const shared = Buffer.from(new SharedArrayBuffer(segment.length)).fill(segment)
+  const started = once(process, 'worker')
+  const jobs = [segment, shared].map((bytes) => repackInThread(bytes, OPTIONS, 1, pool))
+  const [worker] = (await started) as [Worker]
+  onTestFinished(async () => void (await worker.terminate()))
+  let answers = 0
+  worker.on('message', () => answers++)
+  expect(await Promise.all(jobs)).toEqual(Array(2).fill(repackBatches(segment, OPTIONS)))
+  expect(answers).toBe(2)
+})
+
+it('reports a damaged batch with the code of its error', async () => {
+  const damaged = Buffer.from(segment).fill(0x7e, BATCH_FIELD_OFFSET.records, BATCH_FIELD_OFFSET.records + 1)
+  const job = repackInThread(damaged, { ...OPTIONS, skip: 0 }, 1, openRepackPool(new URL(threadFile, PARTS)))
+  await expect(job).rejects.toMatchObject({ code: 'corrupt-batch' })
+})
+
+it('works without a thread if an upgrade has removed its file', async () => {
+  const pool = openRepackPool(new URL('removed.js', PARTS))
+  expect(await repackInThread(segment, OPTIONS, 1, pool)).toEqual(repackBatches(segment, OPTIONS))
+})

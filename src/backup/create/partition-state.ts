@@ -84,7 +84,10 @@ export class PartitionBackupState {
    * Returns true if it has taken over `memory`; otherwise the caller must release it.
    */
   async keep(batches: readonly BatchView[], next: bigint, memory: FetchMemoryHold): Promise<boolean> {
-    const kept = batches.flatMap((batch) => this.#trimToRange(batch))
+    const isInRange = batches.every(
+      ({ baseOffset, lastOffset }) => baseOffset >= this.position && lastOffset < this.end,
+    )
+    const kept = isInRange ? batches : batches.flatMap((batch) => this.#trimToRange(batch))
     this.#countBatches(kept, next)
     if (kept.length === 0) return false
     await this.#addToSegment(kept, memory)

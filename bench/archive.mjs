@@ -1,12 +1,38 @@
-// A backup with any number of partitions and segments, made by kdr's own writer. Each segment has a few bytes instead
-// of megabytes, so the manifest of 100 TB needs 10 GB of disk. Node has to read TypeScript for it: `generateBackup`
-// starts the newest one with this file.
+// A backup with any number of partitions and segments, made by kdr's own writer. Each segment repeats a broker's log
+// file, or has a few bytes instead of megabytes, so that the manifest of 100 TB needs 10 GB of disk. Node has to read
+// TypeScript for it, so the exported functions start the newest one with this file.
+import { readFileSync, statSync } from 'node:fs'
 
 export const BACKUP = 'full_backup_20261123_031500'
 const PER_TOPIC = 20
-const RECORDS = 10_000
 const TIME = 1_790_000_000_000
-const CONTENT = Buffer.alloc(100)
+
+/** What every segment has. `build` returns its bytes, given its first offset. */
+const FEW_BYTES = {
+  totals: { records: 10_000, batches: 1, minTimestamp: TIME, maxTimestamp: TIME, bytes: 100 },
+  largestBatch: 100,
+  build: () => Buffer.alloc(100),
+}
+
+const readLogContent = async (file) => {
+  const { walkBatches } = await import('../src/model/batches/batch.ts')
+  const log = readFileSync(file)
+  const batches = [...walkBatches(log)]
+  return {
+    totals: {
+      records: Number(batches.at(-1).lastOffset) + 1,
+      batches: batches.length,
+      minTimestamp: Math.min(...batches.map(({ firstTimestamp }) => firstTimestamp)),
+      maxTimestamp: Math.max(...batches.map(({ maxTimestamp }) => maxTimestamp)),
+      bytes: log.length,
+    },
+    largestBatch: Math.max(...batches.map(({ bytes }) => bytes.length)),
+    build: (first) => {
+      for (const { bytes, baseOffset } of batches) bytes.writeBigInt64BE(BigInt(first) + baseOffset)
+      return Buffer.from(log)
+    },
+  }
+}
 
 const manifestOf = (topics, partitions) => ({
   ...{
@@ -42,13 +68,13 @@ const manifestOf = (topics, partitions) => ({
   },
 })
 
-const partitionOf = (row, segments) => {
-  const [records, time] = [segments.length * RECORDS, segments.length === 0 ? -1 : TIME]
+const partitionOf = (row, segments, { totals, largestBatch }) => {
+  const records = segments.length * totals.records
   const offsets = { logStart: '0', start: '0', end: String(records), highWatermark: String(records) }
   const sizes = {
     records,
-    bytes: segments.length * CONTENT.length,
-    largestBatch: Math.min(segments.length, 1) * CONTENT.length,
+    bytes: segments.length * totals.bytes,
+    largestBatch: Math.min(segments.length, 1) * largestBatch,
   }
   return {
     ...row,
@@ -56,26 +82,17 @@ const partitionOf = (row, segments) => {
     leaderEpoch: 0,
     ...offsets,
     ...sizes,
-    minTimestamp: time,
-    maxTimestamp: time,
+    minTimestamp: segments[0]?.minTimestamp ?? -1,
+    maxTimestamp: segments[0]?.maxTimestamp ?? -1,
     holes: 0,
     gaps: [],
     segments,
   }
 }
 
-const writeSegment = async (writer, path, first) => {
-  await writer.addSegment(path, [CONTENT], { compression: 'none' })
-  const offsets = { baseOffset: String(first), lastOffset: String(first + RECORDS - 1) }
-  return {
-    path,
-    ...offsets,
-    records: RECORDS,
-    batches: 1,
-    minTimestamp: TIME,
-    maxTimestamp: TIME,
-    bytes: CONTENT.length,
-  }
+const writeSegment = async (writer, path, first, { totals, build }) => {
+  await writer.addSegment(path, [build(first)], { compression: 'none' })
+  return { path, baseOffset: String(first), lastOffset: String(first + totals.records - 1), ...totals }
 }
 
 function* placesOf(topics) {
@@ -100,7 +117,7 @@ const metadataOf = (topics, placed) => {
   }
 }
 
-const writeBackup = async (folder, count, each) => {
+const writeBackup = async (folder, count, each, log) => {
   if (!process.features.typescript)
     throw new Error(`Node ${process.versions.node} cannot run TypeScript: 22.18 and newer can`)
   const { openDirectoryStore } = await import('../src/adapters/directory/open-directory.ts')
@@ -109,6 +126,7 @@ const writeBackup = async (folder, count, each) => {
   const { openArchiveWriter } = await import('../src/backup/write/write-archive.ts')
   const { limitHeapGrowth } = await import('../src/model/memory.ts')
   limitHeapGrowth()
+  const content = log === undefined ? FEW_BYTES : await readLogContent(log)
   const topics = Array.from({ length: count / PER_TOPIC }, (_, at) => `topic-${String(at).padStart(6, '0')}`)
   const store = openDirectoryStore({ path: folder, create: true })
   const writer = openArchiveWriter(
@@ -118,11 +136,13 @@ const writeBackup = async (folder, count, each) => {
   for (const { path, content } of buildMetadataEntries(metadataOf(topics, each === 0))) await writer.add(path, content)
   const rows = new PartitionBackupRows()
   for (const row of placesOf(topics)) {
-    const firsts = Array.from({ length: each }, (_, at) => at * RECORDS)
+    const firsts = Array.from({ length: each }, (_, at) => at * content.totals.records)
     const segments = await Promise.all(
-      firsts.map((first) => writeSegment(writer, buildSegmentPath(row.topic, row.partition, BigInt(first)), first)),
+      firsts.map((first) =>
+        writeSegment(writer, buildSegmentPath(row.topic, row.partition, BigInt(first)), first, content),
+      ),
     )
-    rows.push(partitionOf(row, segments))
+    rows.push(partitionOf(row, segments, content))
   }
   await writer.finish(manifestOf(topics, rows.list()))
   await store.close()
@@ -135,5 +155,16 @@ const writeBackup = async (folder, count, each) => {
 export const generateBackup = (folder, partitions, { node, run }, segments = 0) =>
   run([node, import.meta.filename, folder, String(partitions), String(segments)])
 
+/** Writes a backup of one topic with about this many bytes. */
+export const repeatLogAsBackup = (folder, log, bytes, { node, run }) =>
+  run([
+    node,
+    import.meta.filename,
+    folder,
+    String(PER_TOPIC),
+    String(Math.ceil(bytes / PER_TOPIC / statSync(log).size)),
+    log,
+  ])
+
 if (process.argv[1] === import.meta.filename)
-  await writeBackup(process.argv[2], Number(process.argv[3]), Number(process.argv[4]))
+  await writeBackup(process.argv[2], Number(process.argv[3]), Number(process.argv[4]), process.argv[5])

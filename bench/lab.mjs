@@ -60,7 +60,7 @@ export const openLab = async ({ home, run, kdr }) => {
     const [{ argv }] = nodes
     const jars = argv[argv.indexOf('-cp') + 1]
     const classes = path.join(home, 'classes')
-    const sources = ['Topics.java', 'Groups.java'].map((name) => path.join(import.meta.dirname, name))
+    const sources = ['Topics.java', 'Groups.java', 'Shapes.java'].map((name) => path.join(import.meta.dirname, name))
     await run(['javac', '-nowarn', '-cp', jars, '-d', classes, ...sources])
     const soon = [
       '--entity-type',

@@ -30,6 +30,7 @@ import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { restoreMemory } from './parts/restore-memory.mjs'
+import { SHAPE_NAMES, shapes, shapesMemory } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
 import { week } from './parts/week.mjs'
@@ -56,6 +57,8 @@ const PARTS = {
   limits,
   delay,
   'restore-memory': () => restoreMemory,
+  shapes,
+  'shapes-memory': shapesMemory,
   workers,
   protect,
   requests,
@@ -69,7 +72,7 @@ const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
   console.error(
-    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100] [--minutes 60] [--rounds 3] [--scale 10] [--baseline FOLDER]`,
+    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--shapes ${SHAPE_NAMES.join()}] [--terabytes 100] [--minutes 60] [--rounds 3] [--scale 10] [--baseline FOLDER]`,
   )
   process.exit(2)
 }
@@ -91,6 +94,7 @@ const read = () => {
   const options = {
     partitions: { type: 'string', default: '24,1000' },
     codecs: { type: 'string', default: 'lz4' },
+    shapes: { type: 'string', default: SHAPE_NAMES.join() },
     terabytes: { type: 'string', default: '2' },
     minutes: { type: 'string', default: '3' },
     rounds: { type: 'string', default: '3' },
@@ -101,7 +105,11 @@ const read = () => {
   const parts = positionals.length > 0 ? positionals : Object.keys(PARTS)
   const sizes = [...new Set(values.partitions.split(',').map(Number))].sort((a, b) => a - b)
   const codecs = values.codecs.split(',')
-  const unknown = parts.find((part) => !(part in PARTS)) ?? codecs.find((codec) => !CODECS.includes(codec))
+  const shapeNames = values.shapes.split(',')
+  const unknown =
+    parts.find((part) => !(part in PARTS)) ??
+    codecs.find((codec) => !CODECS.includes(codec)) ??
+    shapeNames.find((name) => !SHAPE_NAMES.includes(name))
   if (unknown !== undefined) throw new Error(`there is no ${unknown}`)
   if (!sizes.every((size) => Number.isInteger(size) && size > 0))
     throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
@@ -114,7 +122,9 @@ const read = () => {
   if (!(minutes >= 1)) throw new Error(`--minutes ${values.minutes}: write a number, at least 1`)
   return {
     sizes,
-    rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes, minutes, ...readKeyOptions(values) })),
+    rows: parts.flatMap((part) =>
+      PARTS[part]({ codecs, shapes: shapeNames, terabytes, minutes, ...readKeyOptions(values) }),
+    ),
   }
 }
 

@@ -18,7 +18,7 @@ const figureOf = ({ ours, theirs, unit }) => (unit === undefined ? ours / theirs
 const resultOf = (row) => {
   if (row.why !== undefined) return 'not measured'
   if (row.target === undefined) return ''
-  return figureOf(row) <= row.target ? 'pass' : 'missed'
+  return figureOf(row) <= row.target && !(figureOf(row) < row.least) ? 'pass' : 'missed'
 }
 
 const figures = ({ ours, theirs, unit, why }) => {
@@ -27,8 +27,9 @@ const figures = ({ ours, theirs, unit, why }) => {
 }
 
 const cellsOf = (row) => {
-  const { what, partitions, unit, target } = row
-  const limit = target === undefined ? '' : `≤ ${unit === undefined ? target : WORDS[unit](target)}`
+  const { what, partitions, unit, target, least } = row
+  const from = least === undefined ? '≤' : `${least} to`
+  const limit = target === undefined ? '' : `${from} ${unit === undefined ? target : WORDS[unit](target)}`
   return [what, partitions?.toLocaleString('en') ?? '', ...figures(row), limit, resultOf(row)]
 }
 

@@ -25,6 +25,23 @@ const writeTable = (root, { file, columns }, rows) => {
   renameSync(`${table}.new`, table)
 }
 
+/** The seconds that each file takes while two others run beside it. */
+export const readLongDurations = (root) =>
+  new Map([...readTable(root, DURATIONS)].map(([file, { seconds }]) => [file, Number(seconds)]))
+
+/** Lists a commit and those after it. */
+const listCommitsSince = (root, since) => {
+  const { status, stdout } = spawnSync('git', ['rev-list', 'HEAD', '--not', `${since}^@`, '--'], {
+    cwd: root,
+    encoding: 'utf8',
+  })
+  if (status !== 0) throw new Error(`--since ${since}: there is no such commit`)
+  return stdout
+    .trim()
+    .split('\n')
+    .map((commit) => commit.slice(0, 8))
+}
+
 /** The last commit that changed more than documents and durations; with `+` if there are uncommitted changes. */
 const readCommit = (root) => {
   const git = (...args) =>
@@ -43,13 +60,14 @@ export const openLongResults = (root, files) => {
     /**
      * The tiers that have files to run, each with the longest wait first. Among files that have never run here, the
      * slowest come first, so that no slow file runs alone at the end.
-     * `skipPassed` leaves out the files that have passed at this very commit.
+     * `skipPassed` leaves out the files that have passed at this very commit, or from the commit `since` on.
      */
-    order: (tiers, { skipPassed }) => {
+    order: (tiers, { skipPassed, since }) => {
       const rows = readTable(root, RESULTS)
-      const durations = readTable(root, DURATIONS)
-      const secondsOf = ({ file }) => Number(durations.get(file)?.seconds ?? 0)
-      const hasPassed = ({ row }) => row?.result === 'passed' && row.commit === commit && !commit.endsWith('+')
+      const durations = readLongDurations(root)
+      const commits = [commit, ...(since === undefined ? [] : listCommitsSince(root, since))]
+      const secondsOf = ({ file }) => durations.get(file) ?? 0
+      const hasPassed = ({ row }) => row?.result === 'passed' && commits.includes(row.commit) && !commit.endsWith('+')
       const ranAt = ({ row }) => Date.parse(row?.at) || 0
       const queue = tiers
         .flatMap((tier) => tier.files.map((file) => ({ tier, file, row: rows.get(file) })))

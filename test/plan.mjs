@@ -2,6 +2,8 @@
 // two cores. Every test file is in exactly one tier: what `npm test` and CI do not name is a long test.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { parseArgs } from 'node:util'
+import { readLongDurations } from './long-results.mjs'
 import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
 
 const TEST_FILES = readdirSync(import.meta.dirname, { recursive: true })
@@ -11,10 +13,12 @@ const TEST_FILES = readdirSync(import.meta.dirname, { recursive: true })
 
 const assigned = new Set()
 
+const toMatcher = (pattern) => new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
+
 /** Takes the files that match a pattern, as `unit/*` or `real/(drill|manual)`, unless an earlier call has taken them. */
 const take = (...patterns) =>
   patterns.flatMap((pattern) => {
-    const matcher = new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
+    const matcher = toMatcher(pattern)
     const files = TEST_FILES.filter((file) => matcher.test(file) && !assigned.has(file))
     if (files.length === 0) throw new Error(`test/plan.mjs: no test file is left for ${pattern}`)
     for (const file of files) assigned.add(file)
@@ -133,18 +137,45 @@ const BACKGROUND = {
   files: SIMULATION_FILES,
 }
 
+const LONG_SECONDS = readLongDurations(path.join(import.meta.dirname, '..'))
+/** The time that counts for a file until it has been measured. */
+const UNMEASURED_SECONDS = 900
+
+const withFiles = (tier, files) => {
+  const seconds = files.reduce((sum, file) => sum + (LONG_SECONDS.get(file) ?? UNMEASURED_SECONDS), 0)
+  return { ...tier, files, minutes: Math.ceil(seconds / 60) }
+}
+
 const LONG = [
-  { name: 'long-docker', minutes: 190, ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', minutes: 405, ...KUBERNETES, files: take('*kubernetes*') },
-  { name: 'long-hosts', minutes: 5, ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', minutes: 670, ...NEEDS_KAFKA, files: take('*') },
-].map((tier) => ({ ...tier, nodeVersion: FAST_NODE }))
+  { name: 'long-docker', ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-hosts', ...HOSTS, files: take('long/*-hosts') },
+  { name: 'long-process', ...NEEDS_KAFKA, files: take('*') },
+].map((tier) => withFiles({ ...tier, nodeVersion: FAST_NODE }, tier.files))
+
+/**
+ * What a release runs in Docker and on Kubernetes: a drill of every scenario in one mode, the tests of the adapters,
+ * and one file for each feature that no drill reaches. On processes and hosts, it runs every long test.
+ */
+const RELEASE_PLATFORM_FILES = [
+  'long/(every-scenario|failover|complete-loss-from-nothing)-*',
+  'docker/*',
+  'kubernetes/(?!drills)*',
+  'long/(manual-getting-started|strimzi-combined|lock-lease|complete-loss-workers)-*',
+].map(toMatcher)
+
+const isInRelease = (file) => !/docker|kubernetes/.test(file) || RELEASE_PLATFORM_FILES.some((each) => each.test(file))
 
 /** Each lane runs the files of its lab, then those of processes that no other lane has begun. */
 const toLongLanes = (tiers) =>
   ['long-kubernetes', 'long-docker', 'long-hosts']
     .map((own) => tiers.filter(({ name, lab }) => name === own || lab === undefined))
     .filter((lane) => lane.length > 0)
+
+const planLongFiles = (isChosen) => {
+  const tiers = LONG.map((tier) => withFiles(tier, tier.files.filter(isChosen)))
+  return { isLong: true, stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))] }
+}
 
 const NODE_VERSIONS = ['20', '22', '24']
 
@@ -155,7 +186,7 @@ const TIERS = [...USUAL, ...CI_STAGES.flat(2), BACKGROUND, ...LONG]
  * versions.
  */
 const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { stages: [toLongLanes(LONG)], nodeVersions: NODE_VERSIONS }
+  if (subjects.length === 0) return { ...planLongFiles(() => true), skipsPassed: true, nodeVersions: NODE_VERSIONS }
   const unknown = subjects.filter(
     (subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))),
   )
@@ -163,14 +194,16 @@ const planLongTests = (subjects) => {
     throw new Error(
       `no long test has ${unknown.join(', ')} in its path:\n${LONG.flatMap(({ files }) => files).join('\n')}`,
     )
-  const tiers = LONG.map((tier) => {
-    const files = tier.files.filter((file) => subjects.some((subject) => file.includes(subject)))
-    return { ...tier, files, minutes: Math.ceil((tier.minutes * files.length) / tier.files.length) }
-  })
   return {
-    stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))],
+    ...planLongFiles((file) => subjects.some((subject) => file.includes(subject))),
     nodeVersions: subjects.includes('node') ? NODE_VERSIONS : [],
   }
+}
+
+/** With `--since COMMIT`, a file also counts as passed if it has passed at that commit or a later one. */
+const planRelease = (args) => {
+  const { since } = parseArgs({ args, options: { since: { type: 'string' } } }).values
+  return { ...planLongFiles(isInRelease), skipsPassed: true, since, startsLabs: true, nodeVersions: NODE_VERSIONS }
 }
 
 /** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */
@@ -211,19 +244,32 @@ const RUNS = {
 }
 
 /**
- * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `long` and subjects, or names of
- * tiers.
+ * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `long` and subjects, `release`, or
+ * names of tiers.
  */
 export const planTests = (args) => {
   const [first = 'usual', ...more] = args
   if (first === 'long') return planLongTests(more)
+  if (first === 'release') return planRelease(more)
   if (more.length === 0 && first in RUNS) return RUNS[first]
   const unknown = args.filter((name) => !TIERS.some((tier) => tier.name === name))
   if (unknown.length > 0)
     throw new Error(
-      `there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', ...TIERS.map(({ name }) => name)].join(', ')}`,
+      `there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', 'release', ...TIERS.map(({ name }) => name)].join(', ')}`,
     )
   return { stages: [[TIERS.filter(({ name }) => args.includes(name))]] }
+}
+
+export const estimateMinutes = (stages, runnable = stages.flat(2)) => {
+  const sumMinutes = (list) =>
+    list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
+  // A tier that is in every lane fills them evenly.
+  const estimateStage = (lanes) => {
+    const isOwn = (tier) => !lanes.every((lane) => lane.includes(tier))
+    const evenShare = Math.ceil(sumMinutes([...new Set(lanes.flat())]) / Math.max(1, lanes.length))
+    return Math.max(evenShare, ...lanes.map((lane) => sumMinutes(lane.filter(isOwn))))
+  }
+  return stages.reduce((sum, lanes) => sum + estimateStage(lanes), 0)
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
@@ -233,15 +279,7 @@ export const announcePlan = async ({ stages, background = [] }, { startsLabs }) 
     chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))),
   )
   const runnable = chosen.filter((_, at) => obstacles[at] === null)
-  const sumMinutes = (list) =>
-    list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
-  // A tier that is in every lane fills them evenly.
-  const estimateStage = (lanes) => {
-    const isOwn = (tier) => !lanes.every((lane) => lane.includes(tier))
-    const evenShare = Math.ceil(sumMinutes([...new Set(lanes.flat())]) / Math.max(1, lanes.length))
-    return Math.max(evenShare, ...lanes.map((lane) => sumMinutes(lane.filter(isOwn))))
-  }
-  const total = stages.reduce((sum, lanes) => sum + estimateStage(lanes), 0)
+  const total = estimateMinutes(stages, runnable)
   console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${total} min on two cores`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)

@@ -1,5 +1,5 @@
-// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs
-// itself, and a tier that cannot run is a failure.
+// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, and for a release, it starts
+// and stops the labs itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -10,10 +10,12 @@ import { otherNode } from './other-node.mjs'
 import { announcePlan, planTests, saveNotQuickFiles } from './plan.mjs'
 import { addProblem, addTierReport, listFileTimes, printSummary } from './summary.mjs'
 
+const args = process.argv.slice(2)
+const plan = planTests(args)
 const root = path.join(import.meta.dirname, '..')
 const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-tests-'))
-const startsLabs = process.env.KDR_TIERS === 'all'
+const startsLabs = plan.startsLabs || process.env.KDR_TIERS === 'all'
 
 // What a stopped run has to end.
 const labList = path.join(folder, 'labs')
@@ -171,15 +173,14 @@ const stopRun = async (signal) => {
 
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, stopRun)
 
-const args = process.argv.slice(2)
-const plan = planTests(args)
 await announcePlan(plan, { startsLabs })
-if (args[0] === 'long') {
+if (plan.isLong) {
   raiseSessionPriority()
   // The lane of Kubernetes is the longest, and no other lane can take its files.
   process.env.KDR_LAB_CPU_SHARES ??= '14000'
 }
-const orderLane = (lane) => (args[0] === 'long' ? longResults.order(lane, { skipPassed: args.length === 1 }) : lane)
+const orderLane = (lane) =>
+  plan.isLong ? longResults.order(lane, { skipPassed: plan.skipsPassed, since: plan.since }) : lane
 let background
 for (const lanes of plan.stages) {
   if (lanes.flat().some(({ name }) => name === plan.background?.startsBeside))

@@ -9,6 +9,7 @@ interface DrillTarget {
   readonly sandbox: KdrSandbox
   /** Names the cluster, and the platform if necessary. */
   readonly flags: readonly string[]
+  readonly env?: Readonly<Record<string, string>>
 }
 
 const TEST_TIMEOUT_MS = 15 * 60_000
@@ -23,12 +24,12 @@ export const canDrill = ({ drill }: (typeof SCENARIOS)[number]): boolean =>
   drill.usual !== 'fill-disk' || canMountTmpfs()
 
 const expectDrillRecovers = async (
-  { sandbox, flags }: DrillTarget,
+  { sandbox, flags, env = {} }: DrillTarget,
   id: string,
   ledger: object,
   ...more: readonly string[]
 ): Promise<void> => {
-  const result = await sandbox.kdr(['drill', id, ...flags, ...more, '--output', 'json'])
+  const result = await sandbox.kdr(['drill', id, ...flags, ...more, '--output', 'json'], { env })
   expectExit(result, 0)
   expect(JSON.parse(result.out)).toMatchObject({
     scenario: id,
@@ -59,6 +60,12 @@ export const testRebuildDrills = (getTarget: () => DrillTarget): void => {
     (id) => expectDrillRecovers(getTarget(), id, { lostSaved: 0, duplicated: 0, unread: {} }),
     TEST_TIMEOUT_MS,
   )
+}
+
+/** The rebuild comes first, because the drill of a full disk leaves a broker on another disk. */
+export const testEveryDrill = (getTarget: () => DrillTarget): void => {
+  testRebuildDrills(getTarget)
+  testDrills(getTarget, IN_PLACE_SCENARIO_IDS)
 }
 
 /** For a KRaft cluster with separate controllers. */

@@ -6,6 +6,7 @@ import { expect, it } from 'vitest'
 import { createTestFolder } from '../helpers/temp-folder.ts'
 
 const { openLongResults } = await import(join(import.meta.dirname, '..', 'long-results.mjs'))
+const { estimateMinutes, planTests } = await import(join(import.meta.dirname, '..', 'plan.mjs'))
 
 const TIERS = [
   { name: 'docker', files: ['a', 'b'] },
@@ -18,9 +19,9 @@ it('the runner of the long tests skips tests that have passed on the same source
     execFileSync('git', ['-c', 'user.name=test', '-c', 'user.email=test@example.com', ...args], { cwd: root })
   const commit = () => git('add', '.') && git('commit', '--no-gpg-sign', '-m', 'change')
   const open = () => openLongResults(root, ['a', 'b', 'c', 'd'])
-  const listDue = () =>
+  const listDue = (since?: string) =>
     open()
-      .order(TIERS, { skipPassed: true })
+      .order(TIERS, { skipPassed: true, since })
       .map(({ files }: (typeof TIERS)[number]) => files.join(''))
   git('init', '-q')
   writeFileSync(join(root, '.gitignore'), '.cache\n')
@@ -39,6 +40,10 @@ it('the runner of the long tests skips tests that have passed on the same source
   expect(listDue()).toEqual(['ba', 'dc'])
   open().record('b', { hasPassed: true, seconds: 3, skipped: 2 }, new Date(3000))
   expect(listDue()).toEqual(['ab', 'dc'])
+
+  commit()
+  expect([listDue(), listDue('HEAD'), listDue('HEAD~1')].map(([docker]) => docker)).toEqual(['ab', 'ab', 'b'])
+  expect(() => listDue('nowhere')).toThrow('there is no such commit')
 })
 
 it('the runner of the long tests begins with the slowest file, and saves only the durations of files that have passed', () => {
@@ -53,4 +58,15 @@ it('the runner of the long tests begins with the slowest file, and saves only th
   results.record('c', { hasPassed: true, seconds: 40, skipped: 0 })
   results.saveDurations()
   expect(readFileSync(durations, 'utf8')).toBe('file\tseconds\na\t10\nb\t20\nc\t40\n')
+})
+
+it('plans a release of at most six hours, with every scenario on each platform and all long tests of processes', () => {
+  const listFiles = (run: string): string[] =>
+    planTests([run])
+      .stages.flat(2)
+      .flatMap(({ files }: (typeof TIERS)[number]) => files)
+  const release = new Set(listFiles('release'))
+  const leftOut = listFiles('long').filter((file) => !release.has(file))
+  expect(leftOut.filter((file) => file.includes('every-scenario') || !/docker|kubernetes/.test(file))).toEqual([])
+  expect(estimateMinutes(planTests(['release']).stages)).toBeLessThanOrEqual(6 * 60)
 })

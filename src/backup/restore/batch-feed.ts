@@ -4,7 +4,6 @@
 import { sumBy } from '../../collections.ts'
 import { findBatchEnd, measureCompleteBatches } from '../../model/batches/batch.ts'
 import { MERGED_BATCH_BYTES } from '../../model/batches/merger.ts'
-import { TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { buildFillerBatch } from '../../model/batches/rewrite.ts'
 import { freeBuffer } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
@@ -259,9 +258,3 @@ export const openFillerFeed = (count: bigint): BatchFeed => {
     close: () => {},
   }
 }
-
-const hasTinyBatches = (run: readonly StoredSegment[]): boolean => computeAverageBatchBytes(run) < TINY_BATCH_BYTES
-
-/** Returns whether kdr must re-encode batches of a partition. `dense` is false if some offsets have no record. */
-export const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
-  !dense || joinSmallSegments(segments).some(hasTinyBatches)

@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
+import { type DecodedRecord, decodeRecordFrom, decodeRecords } from '../../model/batches/records.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -136,8 +136,8 @@ export const readTargetRecord = async (
       )
     for (const batch of walkBatches(fetched.batches)) {
       if (batch.control || batch.lastOffset < offset) continue
-      const found = decodeRecords(batch).find((record) => record.offset >= offset)
-      if (found !== undefined) return found.offset === offset ? copyRecord(found) : null
+      const found = decodeRecordFrom(batch, offset)
+      if (found !== null) return found.offset === offset ? copyRecord(found) : null
     }
     return null
   } finally {

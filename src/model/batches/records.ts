@@ -245,6 +245,28 @@ export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
   return records
 }
 
+/** Decodes only the first record at this offset or after it. Returns null if the batch has none. */
+export const decodeRecordFrom = (batch: BatchView, offset: bigint): DecodedRecord | null => {
+  const reader = new RecordReader(decompressRecords(batch.codec, batch.bytes.subarray(BATCH_FIELD_OFFSET.records)))
+  const leastDelta = Number(offset - batch.baseOffset)
+  try {
+    for (let left = batch.count; left > 0; left -= 1) {
+      const start = reader.at
+      const length = reader.number()
+      const end = reader.at + length
+      reader.skip(1) // attributes
+      reader.long() // timestamp delta
+      const isFound = reader.number() >= leastDelta
+      if (end < reader.at) throw new RangeError('the length of a record does not match its content')
+      reader.at = isFound ? start : end
+      if (isFound) return readRecord(reader, batch)
+    }
+    return null
+  } catch (error) {
+    throw error instanceof RangeError ? corruptBatchError(error.message, batch.baseOffset, error) : error
+  }
+}
+
 /** Returns the encoded size of a record, without the length field before it. */
 const sizeOfRecordBody = (record: DecodedRecord, timestampDelta: Long, offsetDelta: number): number => {
   let length =
@@ -384,7 +406,10 @@ export const getRecordTimeRange = (batch: BatchView): ReturnType<typeof getBatch
   const range = getBatchTimeRange(batch)
   if ((batch.attributes & BATCH_ATTRIBUTE.deleteHorizon) === 0) return range
   try {
-    return { min: Math.min(Number(decodeRecords(batch)[0]?.timestamp ?? -1), range.max), max: range.max }
+    return {
+      min: Math.min(Number(decodeRecordFrom(batch, batch.baseOffset)?.timestamp ?? -1), range.max),
+      max: range.max,
+    }
   } catch {
     return { min: range.max, max: range.max }
   }

@@ -11,7 +11,12 @@ import {
 } from '../../../../src/model/batches/batch.ts'
 import { CODEC_ZSTD, canCompressWith, compressRecords } from '../../../../src/model/batches/compression.ts'
 import { BATCH_SEPARATOR, decompressInOneCall } from '../../../../src/model/batches/decompress-together.ts'
-import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
+import {
+  type DecodedRecord,
+  decodeRecordFrom,
+  decodeRecords,
+  encodeBatches,
+} from '../../../../src/model/batches/records.ts'
 import { recordsArbitrary, repackAll, toStoredBatch } from '../../../helpers/batches.ts'
 
 const FIELD = BATCH_FIELD_OFFSET
@@ -86,6 +91,17 @@ it('gives the same records in the same order, in batches that a broker accepts',
       }
     }),
     { numRuns: 400 },
+  )
+})
+
+it('decodes one record of a batch as it does with all others', () => {
+  fc.assert(
+    fc.property(specArbitrary, fc.bigInt(0n, 5n), (spec, offset) => {
+      const batch = [...walkBatches(build(spec))][0]!
+      expect(decodeRecordFrom(batch, offset)).toEqual(
+        decodeRecords(batch).find((each) => each.offset >= offset) ?? null,
+      )
+    }),
   )
 })
 

@@ -16,7 +16,7 @@ import { keepLasting, LASTING_MS } from './lasting.ts'
 import { readPartitionState } from './partitions.ts'
 import { noteIfUnread, readKnown, type SurveyContext } from './requests.ts'
 
-/** In a larger cluster, kdr compares the names of all topics, but the partitions of only the first ones. */
+/** In a larger cluster, kdr compares only the first topics. With ZooKeeper, it also compares the names of all. */
 const MAX_COMPARED_PARTITIONS = 3000
 /** How long the controller may take to tell the brokers of a new topic or of new partitions. */
 const CREATION_MS = seconds(30)

@@ -16,7 +16,7 @@ import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
 import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
 import { formatInstant, type Instant, plural } from '../units.ts'
-import { buildIncidentTimeline, listNodeStops } from './incident-timeline.ts'
+import { buildIncidentTimeline, findFailureStart } from './incident-timeline.ts'
 import {
   capitalizeSentence,
   describeStepFailure,
@@ -315,7 +315,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     caveats,
     verdict: finished?.verdict ?? null,
     missing: listJournalGaps(request),
-    failedAt: listNodeStops([...incidentRuns, lines])[0]?.at ?? null,
+    failedAt: findFailureStart([...incidentRuns, lines]),
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
     resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,

@@ -3,6 +3,7 @@
 import { type Command, Help, type Option } from 'commander'
 import { findVariant, loadCommandTree } from '../../src/cli/command-loader.ts'
 import { GLOSSARY } from '../../src/cli/commands/help.ts'
+import { wrapText } from '../../src/cli/output/text.ts'
 import { buildCommandTree } from '../../src/cli/tree.ts'
 import { groupBy } from '../../src/collections.ts'
 import { buildConfigJsonSchema, type SchemaNode } from '../../src/config/json-schema.ts'
@@ -39,7 +40,15 @@ const SHARED_FROM_COMMANDS = 4
 
 const help = new Help()
 const listFlags = (command: Command): readonly Option[] => command.options.filter(({ hidden }) => !hidden)
-const toFlagRow = (flag: Option): readonly string[] => [code(flag.flags), help.optionDescription(flag)]
+/** More choices than this go below the table, in which every row is as wide as the widest. */
+const MAX_CHOICES_IN_ROW = 12
+const hasManyChoices = ({ argChoices = [] }: Option): boolean => argChoices.length > MAX_CHOICES_IN_ROW
+const formatChoices = ({ long = '', argChoices = [] }: Option): string =>
+  wrapText(`The choices of ${code(long)}: ${argChoices.map(code).join(', ')}.`, 120).join('\n')
+const toFlagRow = (flag: Option): readonly string[] => [
+  code(flag.flags),
+  hasManyChoices(flag) ? flag.description : help.optionDescription(flag),
+]
 const toFlagKey = (flag: Option): string => toFlagRow(flag).join()
 const formatFlags = (flags: readonly Option[]): string => formatTable(['Flag', 'Meaning'], flags.map(toFlagRow))
 const formatName = (command: Command): string =>
@@ -72,6 +81,7 @@ const formatCommand = (command: Command, sharedKeys: ReadonlySet<string>): reado
     `\`\`\`text\n${syntax}\n\`\`\``,
     `${escapeMarkdown(capitalize(command.description()))}.`,
     ...(rows.length > 0 ? [formatTable(['Argument or flag', 'Meaning'], rows)] : []),
+    ...listFlags(command).filter(hasManyChoices).map(formatChoices),
     ...formatScenarioFlags(command),
     ...(shared.length > 0
       ? [`[Shared flags](#shared-flags): ${shared.map(({ long = '' }) => code(long)).join(', ')}.`]
@@ -90,7 +100,7 @@ const formatCommands = async (): Promise<string> => {
   return [
     commands
       .map((command) => `[${formatName(command).slice(4)}](#${formatName(command).replaceAll(' ', '-')})`)
-      .join(', '),
+      .join(',\n'),
     '## Flags of every command',
     formatFlags(listFlags(program)),
     '## Shared flags',

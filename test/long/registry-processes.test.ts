@@ -1,6 +1,6 @@
 // The Schema Registry suite on processes, and what needs access to them: a wrong configuration, a killed import,
 // and old records that decode again in a new cluster.
-import { readFileSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
@@ -20,7 +20,7 @@ import {
   waitForWritableRegistry,
 } from '../lab/schema-registry.suite.ts'
 import { expectRefusal, runDiagnose, type TestLab, useLab } from '../lab/test-lab.ts'
-import { areAllInSync } from '../real/harness.ts'
+import { areAllInSync, getSandboxLabs } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { openProcessTestLab, type ProcessTestLab } from '../real/process-lab.ts'
 import { callRegistry } from '../real/registry-client.ts'
@@ -131,6 +131,26 @@ describe(`kdr on Kafka ${kafka} as local processes`, () => {
       '--schemas',
       getSchemasFile(lab, 'plain'),
     )
+  })
+
+  it("runs the team's script as kdr advises for .avsc files, and its schema gets no id of an old record", async () => {
+    const lab = getLab()
+    const [folder, config] = [path.join(lab.sandbox.home, 'kafka-schemas'), path.join(lab.sandbox.home, 'team.yaml')]
+    const header = 'content-type: application/vnd.schemaregistry.v1+json'
+    const body = JSON.stringify({ schema: '"long"' })
+    const script = `#!/bin/sh\ncurl -fsS --noproxy '*' -H '${header}' -d '${body}' http://${lab.address}/subjects/again/versions > answer`
+    mkdirSync(folder)
+    writeFileSync(path.join(folder, 'register-schemas.sh'), script, { mode: 0o755 })
+    const platform = { process: { state: path.join(getSandboxLabs(lab.sandbox), `registry-${kafka}`, 'lab.json') } }
+    writeFileSync(config, `clusters: ${JSON.stringify({ prod: { platform, stability: { interval: '1s' } } })}\n`)
+    const recover = (...flags: readonly string[]) =>
+      lab.sandbox.kdr(['recover', 'schema-registry', '--cluster', 'prod', '--config', config, ...flags])
+
+    await loseSchemas(lab)
+    const { err } = expectExit(await recover('--schemas', folder), 2)
+    writeFileSync(config, `steps:\n${/^ +- title:.*\n(?: +\w.*\n)+/m.exec(err)?.[0]}`, { flag: 'a' })
+    expectExit(await recover('--allow', 'restart,change'), 20)
+    expect(JSON.parse(readFileSync(path.join(folder, 'answer'), 'utf8')).id).toBeGreaterThan(1000)
   })
 
   it('restores the schema ids in a new cluster, so that the old records can be decoded', async () => {

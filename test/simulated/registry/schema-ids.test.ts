@@ -253,3 +253,26 @@ describe('schemas in backups', () => {
     expect(summarize(await executeRun({ ...deps, approver: { ask } }))).toMatchObject(toIncomplete(/5 saved schemas/))
   })
 })
+
+// A team's script that registers its schema files again relies on this.
+it.each([false, true])(
+  'reserves the ids in use without an export, if the registry is down (topic gone: %s)',
+  async (isGone) => {
+    const simulation = await openWithSchemas()
+    await produce(simulation, 'payments', 14)
+    await lose(simulation)
+    await simulation.faults.inject('stop-registry', {}, NO_ABORT)
+    if (isGone) {
+      const { restore } = simulation.write
+      await restore.deleteTopics(['_schemas'], NO_ABORT)
+      expect((await recover(simulation, null)).exit).toBe('refused')
+      await restore.createTopics(
+        [{ name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }],
+        NO_ABORT,
+      )
+      await simulation.clock.sleep(1000)
+    }
+    expect(await recover(simulation, null)).toMatchObject(toIncomplete(/records of payments/))
+    expect(await takeNextId(simulation)).toBeGreaterThan(1014)
+  },
+)

@@ -3,10 +3,11 @@ import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { DeleteObjectCommand, ListObjectsV2Command } from '@aws-sdk/client-s3'
+import { DeleteObjectCommand, ListObjectsV2Command, PutObjectCommand } from '@aws-sdk/client-s3'
 import { AssumeRoleCommand, STSClient } from '@aws-sdk/client-sts'
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
-import { startS3Server } from '../lab/s3.ts'
+import { packScriptArchive } from '../helpers/script-archive.ts'
+import { S3_ENVIRONMENT, startS3Server } from '../lab/s3.ts'
 import { type SecuredNode, startSecuredNode } from '../lab/secured-node.ts'
 import { startAzurite, startFakeGcs, startMinio } from '../lab/store-servers.ts'
 import { expectExit, flattenOutput, RESTORE_GRANTS } from '../real/kdr-run.ts'
@@ -95,4 +96,38 @@ it('restores from earlier object versions after an administrator has emptied an 
   expect(flattenOutput(expectExit(await restore(), 23)), listed).toContain(advice)
   expectExit(await kdr('backup', 'verify', 'latest', ...advice.split(' ')), 0)
   await expectRestore(...advice.split(' '))
+})
+
+it("lists, verifies and restores the old script's archives in its S3 bucket, and never prunes them", async () => {
+  const { endpoint, client, bucket, stop } = await startS3Server()
+  onTestFinished(stop)
+  const Bucket = await bucket('kafka-backups')
+  // The second one is newer than every backup of kdr.
+  const archives = [
+    ['full-backups/', 'full_backup_20250102_030405', 'nightly'],
+    ['incremental-backups/', 'incremental_backup_20990102_040405', 'hourly'],
+  ] as const
+  for (const [folder, name, topic] of archives)
+    await client.send(
+      new PutObjectCommand({ Bucket, Key: `${folder}${name}.tar.gz`, Body: packScriptArchive(name, topic) }),
+    )
+  const listArchives = () =>
+    Promise.all(
+      archives.map(async ([Prefix]) => (await client.send(new ListObjectsV2Command({ Bucket, Prefix }))).Contents),
+    )
+  const uploaded = await listArchives()
+  const { kdr, expectRestore } = await backUp('own', { store: `s3://${Bucket}`, s3: { endpoint } }, S3_ENVIRONMENT)
+
+  const list = flattenOutput(expectExit(await kdr('backup', 'list'), 0))
+  for (const [folder, name, topic] of archives) {
+    expect(list).toContain(name)
+    for (const named of [name, `s3://${Bucket}/${folder}${name}.tar.gz`])
+      expect(flattenOutput(expectExit(await kdr('backup', 'verify', named), 20))).toContain('LOSSY')
+    expectExit(await kdr('backup', 'restore', name, 'all', '--lossy', ...RESTORE_GRANTS), 20)
+    expect(kcat(['-C', '-e', '-t', topic])).toBe('value 0\nvalue 1\nvalue 2\n')
+  }
+
+  await expectRestore()
+  expectExit(await kdr('backup', 'prune', '--keep-full', '1'), 0)
+  expect(await listArchives()).toEqual(uploaded)
 })

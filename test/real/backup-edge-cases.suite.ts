@@ -1,15 +1,14 @@
 // What can go wrong around a backup of a live cluster: retention overtakes it, groups move on, topics are recreated,
 // compaction drops tombstones, Ctrl-C, targets do not fit, brokers do not answer. kdr must name each case, and none may
 // pass silently.
-import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { createServer, type Socket } from 'node:net'
 import path from 'node:path'
-import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { findClosedAddress } from '../helpers/closed-address.ts'
+import { packScriptArchive } from '../helpers/script-archive.ts'
 import { isWritingArchive } from './backup-harness.ts'
 import { type KdrResult, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
@@ -251,23 +250,8 @@ export const describeBackupEdgeCases = (kafka: LabVersion): void => {
 
     it('restores an archive of the shell script that kdr replaces only with --lossy, because that archive has only text', async () => {
       const old = 'full_backup_20250102_030405'
-      const at = path.join(lab.sandbox.home, old, 'legacy')
-      for (const folder of [store, at]) mkdirSync(folder, { recursive: true })
-      const lines = [0, 1, 2].map((n) => `CreateTime:170000000000${n}\tPartition:0\tOffset:${n + 5}\tk${n}\tvalue ${n}`)
-      writeFileSync(
-        path.join(at, 'legacy-metadata.txt'),
-        'Topic: legacy\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: \n',
-      )
-      writeFileSync(path.join(at, 'legacy-data.jsonl.gz'), gzipSync(`${lines.join('\n')}\n`))
-      const manifest = {
-        backup_date: '20250102_030405',
-        backup_type: 'full',
-        kafka_brokers: 'k:9092',
-        topics_count: 1,
-        topics: ['legacy'],
-      }
-      writeFileSync(path.join(lab.sandbox.home, old, 'backup-manifest.json'), JSON.stringify(manifest))
-      execFileSync('tar', ['-czf', path.join(store, `${old}.tar.gz`), '-C', lab.sandbox.home, old])
+      mkdirSync(store, { recursive: true })
+      writeFileSync(path.join(store, `${old}.tar.gz`), packScriptArchive(old, 'legacy', 3))
       const result = await backup(['restore', old, 'all', ...RESTORE_GRANTS])
       expectExit(result, 5)
       expect(result.out + result.err).toContain('--lossy')

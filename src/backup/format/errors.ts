@@ -2,7 +2,7 @@
 
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
-import { advise, kdrNext } from '../../model/advice.ts'
+import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { nameBackupOfFile } from '../../model/backup-name.ts'
 
 /** One fault. `where` names the archive, and after a colon the entry or the place in it. */
@@ -19,12 +19,14 @@ export const toArchiveProblems = (where: string, faults: readonly string[]): Arc
 /** Thrown by code that knows the fault but not the name of the archive. */
 export class ArchiveDamageError extends Error {}
 
+const adviseVerification = ({ where }: ArchiveProblem): Message =>
+  advise`${kdrNext('backup', 'verify', nameBackupOfFile(where))} lists all damage; use another backup`
+
 /** The error for a damaged archive, with the problem that was found. It makes kdr exit 21. */
 export class CorruptArchiveError extends KdrError {
   readonly problem: ArchiveProblem
 
-  constructor(problem: ArchiveProblem, cause?: unknown) {
-    const hint = advise`${kdrNext('backup', 'verify', nameBackupOfFile(problem.where))} lists all damage; use another backup`
+  constructor(problem: ArchiveProblem, cause?: unknown, hint = adviseVerification(problem)) {
     super(formatArchiveProblem(problem), {
       code: 'archive-corrupt',
       exit: 'corrupt',

@@ -3,6 +3,7 @@
 //
 // With --workers, this process is one of several pods (workers) that share the reading. "The old script" is the shell
 // script that made backups before kdr.
+import { CorruptArchiveError } from '../../../../backup/format/errors.ts'
 import { openIfLegacyArchive } from '../../../../backup/legacy/loose-archives.ts'
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { createReadLease } from '../../../../backup/read/read-leases.ts'
@@ -23,6 +24,7 @@ import {
   type VerifyWorker,
 } from '../../../../backup/verify/worker-results.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
+import { advise, kdrNext } from '../../../../model/advice.ts'
 import { nameCommand } from '../../../../model/kdr-command.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { CLUSTER_FLAGS, STORE_AS_OF_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
@@ -198,6 +200,7 @@ const verifyBackup = async (
   })
 
   // An archive of the old script is one compressed text, so workers cannot split it. The first one reports it.
+  // The result is not recorded: it says nothing about kdr's own backups, and the store may be the script's folder.
   if (legacy !== null)
     return worker === null || worker.index === 0 ? toDocument(toLegacyVerification(legacy.archive, level)) : null
 
@@ -228,8 +231,20 @@ const verifyBackup = async (
   const result = mergeVerifyFindings(findings, level)
   const relisted = rebuilt !== null && result.outcome !== 'corrupt'
   if (relisted) await relistBackup(store, rebuilt, signal)
-  return toDocument(result, relisted)
+  const document = toDocument(result, relisted)
+  // Record the result before it is printed: a kdr that follows this pod may end it as soon as it sees the result.
+  await tryRecordVerification(store, invocation, document)
+  return document
 }
+
+/** The error for a damaged archive advises this command, which has nothing more to say once it has ended with it. */
+const rethrowWithoutOwnCommand =
+  ({ where }: ChosenStore) =>
+  (error: unknown): never => {
+    if (!(error instanceof CorruptArchiveError)) throw error
+    const hint = advise`use an intact copy, or another backup: ${kdrNext('backup', 'list', '--store', where)}`
+    throw new CorruptArchiveError(error.problem, error.cause, hint)
+  }
 
 export const run = async (invocation: BackupVerifyInvocation): Promise<ExitName> => {
   const { args, terminal } = invocation
@@ -240,13 +255,13 @@ export const run = async (invocation: BackupVerifyInvocation): Promise<ExitName>
   return withStore(chosen, async (store) => {
     const transfer = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
     const line = withJsonProgress(invocation, transfer, worker)
-    const document = await verifyBackup(invocation, chosen, { store, worker, line }).finally(() => line.close())
+    const document = await verifyBackup(invocation, chosen, { store, worker, line })
+      .catch(rethrowWithoutOwnCommand(chosen))
+      .finally(() => line.close())
     if (document === null) {
       if (terminal.format === 'text') terminal.out('This worker has verified its part; the last one has the result.')
       return 'ok'
     }
-    // Record the result before printing it: a kdr that follows this pod may end it as soon as it sees the result.
-    await tryRecordVerification(store, invocation, document)
     return printBackupVerification(invocation, document, chosen.where)
   })
 }

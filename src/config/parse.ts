@@ -181,10 +181,14 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
     if (codeBlock !== null)
       return [toYamlProblem(counter, codeBlock.index, 'is Markdown, not YAML: remove the lines with ```')]
     // The parser's messages quote the file and could quote a secret, so kdr uses only the error code and the line.
-    return errors.map(({ pos: [offset], code }) => {
+    const problems = errors.map(({ pos: [offset], code }) => {
       const why = explainSyntaxError(text, counter.linePos(offset).line) ?? code.toLowerCase().replaceAll('_', ' ')
       return toYamlProblem(counter, offset, `is not valid YAML (${why})`)
     })
+    // One mistake can give several errors in its line.
+    return problems.filter(
+      ({ line, message }, at) => line !== problems[at - 1]?.line || message !== problems[at - 1]?.message,
+    )
   }
 
   const [document, second] = documents

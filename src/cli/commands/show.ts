@@ -2,6 +2,9 @@
 // a cluster, the commands have the names of its nodes. With --offline, the page is a checklist for paper.
 //
 // This file gathers the facts for the page, and show-page.ts renders it.
+import { findClusterSection } from '../../config/load.ts'
+import { resolveObjectives } from '../../config/objectives.ts'
+import { resolvePairSettings } from '../../config/pairs.ts'
 import { withOwnSteps } from '../../engine/own-steps/placement.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { type ExitName, KdrError, onCode, usageError } from '../../errors.ts'
@@ -26,7 +29,7 @@ import { loadRunbook, type Scenario } from '../../scenarios/scenario.ts'
 import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
-import { openOwnSteps, openOwnStepsOffline } from '../run/own-steps.ts'
+import { openOwnSteps, openOwnStepsOffline, selectOffline } from '../run/own-steps.ts'
 import { openOperationPorts } from '../run/ports.ts'
 import { validateScenarioFlags } from '../run/scenario.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
@@ -71,11 +74,22 @@ const describeFailoverOrFailback = (kind: PairRunKind, primary: PageSide, standb
   resume: kdrLine('runs', 'resume', 'RUN'),
 })
 
+/** Reads the own steps and the targets of the named or only cluster and of its pair, without connecting to them. */
+const readOfflineSettings = async (invocation: Invocation) => {
+  const { config, name, pair } = selectOffline(invocation)
+  return {
+    ownSteps: await openOwnStepsOffline(invocation),
+    objectives: resolveObjectives(findClusterSection(config, name)?.objectives),
+    pairObjectives: pair && resolvePairSettings(...pair).objectives,
+  }
+}
+
 const renderOfflinePairPage = async (invocation: Invocation, kind: PairRunKind): Promise<string> => {
-  const { runbook, options } = outlinePairRunbook(kind)
+  const { ownSteps, pairObjectives } = await readOfflineSettings(invocation)
+  const { runbook, options } = outlinePairRunbook(kind, pairObjectives)
   const toSide = (cluster: string): PageSide => ({ cluster, kafka: buildPlainKafkaCommand(`${cluster}_BOOTSTRAP`) })
   return renderRunbookPage({
-    ...describeRunbook(invocation, runbook, options, await openOwnStepsOffline(invocation)),
+    ...describeRunbook(invocation, runbook, options, ownSteps),
     ...describeFailoverOrFailback(kind, toSide('PRIMARY'), toSide('STANDBY')),
     cluster: null,
     notes: null,
@@ -181,10 +195,10 @@ const renderOfflinePage = async (
   scenario: Scenario,
   isKafkaOnly = false,
 ): Promise<string> => {
-  const ownSteps = await openOwnStepsOffline(invocation).catch((error: unknown) => {
+  const { ownSteps, objectives } = await readOfflineSettings(invocation).catch((error: unknown) => {
     if (!(error instanceof KdrError)) throw error
-    invocation.terminal.err(`note: the page lacks the steps of your own: ${error.message}`)
-    return () => []
+    invocation.terminal.err(`note: the page lacks the steps of your own, and has the default targets: ${error.message}`)
+    return { ownSteps: () => [], objectives: undefined }
   })
 
   // `ANY_SITE` has placeholders in capitals for all names. --broker replaces the one for the broker's id.
@@ -193,7 +207,12 @@ const renderOfflinePage = async (
   const fillIns: PageSite =
     broker === undefined ? ANY_SITE : { ...ANY_SITE, failedBrokers: [{ ...anyBroker, id: `${broker}` }] }
   return renderRunbookPage({
-    ...describeRunbook(invocation, await loadRunbook(scenario), buildScenarioOptions(null, {}), ownSteps),
+    ...describeRunbook(
+      invocation,
+      await loadRunbook(withObjectives(scenario, objectives)),
+      buildScenarioOptions(null, {}),
+      ownSteps,
+    ),
     ...(await describeRecovery(scenario, fillIns)),
     cluster: null,
     isKafkaOnly,

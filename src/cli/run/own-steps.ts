@@ -170,18 +170,17 @@ export const openOwnSteps = async (
     })
 }
 
-/**
- * Loads the own steps for printing, without connecting to a cluster. These are the general steps, and those of the
- * named or only cluster and of its failover pair.
- */
-export const openOwnStepsOffline = async (invocation: Invocation) => {
+/** Finds the named or only cluster of the configuration, and its failover pair, without connecting to them. */
+export const selectOffline = (invocation: Invocation) => {
   const config = loadCommandConfig(invocation)
   const name = findConfiguredClusterName(invocation, config) ?? ''
   const pairs = Object.entries(config.settings.pairs ?? {})
   const namedPair = pairs.find(([pair, { clusters }]) => pair === name || Object.values(clusters).includes(name))
-  return openOwnSteps(
-    invocation,
-    { name, kind: 'page' },
-    (namedPair ?? (pairs.length === 1 ? pairs[0] : undefined))?.[0],
-  )
+  return { config, name, pair: namedPair ?? (pairs.length === 1 ? pairs[0] : undefined) }
+}
+
+/** Loads the own steps for printing: the general ones, and those of the cluster and pair of `selectOffline`. */
+export const openOwnStepsOffline = async (invocation: Invocation) => {
+  const { name, pair } = selectOffline(invocation)
+  return openOwnSteps(invocation, { name, kind: 'page' }, pair?.[0])
 }

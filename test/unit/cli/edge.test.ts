@@ -184,7 +184,7 @@ describe('kdr config', () => {
       'clusters: { prod: { platform: { kubernetes: { namespace: kafka, kubeconfig: none } } } }\n',
     )
     const { code, out, err } = await kdr(['config', 'check', '--config', path])
-    expect({ code, out }).toEqual({ code: 0, out: `${path} is valid: prod\n` })
+    expect({ code, out }).toEqual({ code: 0, out: `${path} is valid: prod (but see 1 warning)\n` })
     expect(err).toMatch(/^warning: clusters\.prod\.platform [\s\S]*none/)
   })
 

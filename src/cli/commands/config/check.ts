@@ -15,7 +15,7 @@ import { type ExitName, hasCode, KdrError, usageError } from '../../../errors.ts
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
 import { advise, kdrNext, type Message, spellCommands } from '../../../model/advice.ts'
 import type { CommandSelection } from '../../../model/kdr-command.ts'
-import { formatInstant } from '../../../units.ts'
+import { formatInstant, plural } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
@@ -265,6 +265,9 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
   if (terminal.format === 'json')
     terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
-  else terminal.out(client === null ? formatValidConfig(path, clusters) : `${path} is valid: ${client.protocol}`)
+  else {
+    const valid = client === null ? formatValidConfig(path, clusters) : `${path} is valid: ${client.protocol}`
+    terminal.out(warnings.length === 0 ? valid : `${valid} (but see ${plural(warnings.length, 'warning')})`)
+  }
   return 'ok'
 }

@@ -68,8 +68,14 @@ export const checkRebuildPlan = async (
   const { platform } = settings
   const files = settings.rebuild?.deployment ?? []
   const missing = files.filter((path) => !existsSync(path)).join(', ')
-  if (missing !== '')
-    return [DEPLOYMENT.fail(`${missing} does not exist`, 'restore it, or change deployment in the configuration')]
+  if (missing !== '') {
+    const finding = DEPLOYMENT.fail(
+      `${missing} does not exist`,
+      'restore it, or change deployment in the configuration',
+    )
+    // A team may do without deployment files. One that names them relies on them.
+    return [{ ...finding, required: true }]
+  }
 
   // If the platform does not answer, its own check reports that.
   if (ports.platform.rebuild === null || !members.known) return []

@@ -16,7 +16,7 @@ import {
 } from '../backup/saved-surveys.ts'
 import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../backup/survey-history.ts'
 import { isPlainObject } from '../collections.ts'
-import { KdrError } from '../errors.ts'
+import { KdrError, onCode } from '../errors.ts'
 import type { PastRecovery } from '../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr } from '../model/advice.ts'
@@ -25,7 +25,7 @@ import type { BackupStoreReader } from '../ports/backup-store.ts'
 import type { RunSummary } from '../report/history.ts'
 import { hasVerifiedRecovery } from '../report/journal-summary.ts'
 import { findRestoresInEvents } from '../steps/checks/assess-loss.ts'
-import { hours, type Instant, parseInstant } from '../units.ts'
+import { hours, type Instant, minutes, parseInstant } from '../units.ts'
 
 /** A run that begins within this time after the one before it belongs to the same recovery. */
 const RECOVERY_WINDOW_MS = hours(6)
@@ -102,6 +102,27 @@ export const findLatestRecoveryRuns = (
 export interface ChosenBaseline extends AssessBaseline {
   /** Why kdr chose this one, if the operator named none, and which topics it lacks. */
   readonly because: string | null
+  /** For a backup: whether surveys were saved at its time or later, as `kdr protect` does. */
+  readonly isStateSaved?: boolean
+}
+
+/** `kdr protect` thins out its older surveys to one in this period. */
+const SAVED_STATE_GAP_MS = minutes(15)
+
+/** Adds `isStateSaved` to a baseline that is a backup of this store. */
+export const withStateSaving = async (
+  store: BackupStoreReader,
+  baseline: AssessBaseline,
+  signal: AbortSignal,
+): Promise<Omit<ChosenBaseline, 'because'>> => {
+  if (baseline.kind !== 'backup') return baseline
+  const { cluster, takenAt } = baseline.survey
+  const surveys = await listSavedSurveys(store, signal).catch(onCode(null, 'store-denied'))
+  if (surveys === null) return baseline
+  const isStateSaved = surveys.some(
+    (each) => canBelongToCluster(each, cluster) && each.takenAt >= takenAt - SAVED_STATE_GAP_MS,
+  )
+  return { ...baseline, isStateSaved }
 }
 
 /** The cluster as it is `now`, the run with which its latest recovery began, and the topics that runs have restored. */

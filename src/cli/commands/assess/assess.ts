@@ -366,6 +366,7 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
         terminal,
         formatAssessment(assessment, comparison, {
           because: against.because,
+          isStateSaved: against.isStateSaved,
           commands: world.ports.platform.commands,
           style,
           columns: terminal.columns,

@@ -20,6 +20,7 @@ import {
   findLatestBaseline,
   noBaselineError,
   readBackupBaseline,
+  withStateSaving,
 } from '../../../scenarios/loss-baseline.ts'
 import { glanceAtPair } from '../../../survey/mirror/pair-state.ts'
 import { type Instant, parseInstant } from '../../../units.ts'
@@ -57,7 +58,7 @@ const findBaselineBefore = async (
         `${store.location} has no saved state and no backup of this cluster from before the loss`,
         hint,
       )
-    return { ...against, because: cutoff.because }
+    return { ...(await withStateSaving(store, against, signal)), because: cutoff.because }
   })
 }
 
@@ -111,7 +112,7 @@ const readNamedBaseline = async (
       const name = basename(given).replace(/\.json\.gz$/, '')
       if (parseSurveyName(name) !== null)
         return { kind: 'survey', name, survey: await readSavedSurvey(store, name, signal) }
-      return readBackupBaseline(
+      const backup = await readBackupBaseline(
         store,
         toBackupName(given) === 'latest'
           ? (await findClusterBackup(store, 'latest', now.clusterId, signal)).name
@@ -119,6 +120,7 @@ const readNamedBaseline = async (
         now.cluster,
         signal,
       )
+      return withStateSaving(store, backup, signal)
     },
   )
 }

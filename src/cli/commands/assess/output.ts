@@ -226,16 +226,28 @@ const formatStateCounts = (partitions: readonly PartitionAssessment[]): string =
 export interface AssessmentLayout {
   /** Why kdr chose this snapshot or backup for the comparison, if the operator named none. */
   readonly because: string | null
+  readonly isStateSaved?: boolean | undefined
   readonly commands: PlatformCommands
   readonly style: TextStyle
   readonly columns: number
 }
 
+const adviseOnUncountedLoss = (isStateSaved: boolean): readonly Message[] => [
+  'A backup cannot show the records that were written after it. To find those,',
+  'check what your producers have sent since then.',
+  ...(isStateSaved
+    ? []
+    : [
+        'To let kdr count more next time, save the state of the cluster every minute:',
+        advise`  ${kdr('assess', '--save')}`,
+      ]),
+]
+
 /** Formats an assessment for people: the result, what was compared, and the affected partitions and groups. */
 export const formatAssessment = (
   assessment: LossAssessment,
   comparison: BaselineComparison,
-  { because, commands, style, columns }: AssessmentLayout,
+  { because, isStateSaved = false, commands, style, columns }: AssessmentLayout,
 ): readonly Message[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const newerRecordsCaveat =
@@ -261,15 +273,13 @@ export const formatAssessment = (
     ),
   ])
 
-  const needsSurveys = against.kind === 'backup' && assessment.records.lost === null
+  const isUncounted = against.kind === 'backup' && assessment.records.lost === null
   return [
     formatHeadline(assessment, comparison, style),
     ...formatLabelledValues(facts, columns),
     ...formatPartitionLosses(partitions, columns),
     ...formatGroupProblems(groups, commands, columns),
     ...formatMissing(comparison, columns),
-    ...(needsSurveys
-      ? ['', advise`From now on, run ${kdr('assess', '--save')} every minute: kdr can then compare with a saved state.`]
-      : []),
+    ...(isUncounted ? ['', ...adviseOnUncountedLoss(isStateSaved)] : []),
   ]
 }

@@ -212,7 +212,8 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   }
 
   // A restart or a change needs only a yes. For anything riskier, the operator must type a challenge.
-  if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', ...details }
+  if (effect === 'restart' || effect === 'change' || (effect === 'stop' && step.stopsNothing?.(target)))
+    return { effect, ask: 'yes', challenge: 'y', ...details }
   if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
   const lossDetails = omitUndefined({
     losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined,

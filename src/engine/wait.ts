@@ -306,7 +306,8 @@ export const settleStep = async (
   context.skipped.delete(key)
 
   const seconds = (clock.monotonic() - since) / 1000
-  const detail = opened === undefined ? result.detail : `open since ${at.slice(11, 19)} UTC: ${result.detail}`
+  const detail =
+    opened === undefined ? result.detail : `ready for clients since ${at.slice(11, 19)} UTC: ${result.detail}`
   journal.record({
     type: 'step.settled',
     step: step.id,

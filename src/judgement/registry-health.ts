@@ -103,14 +103,16 @@ export const describeRecordCheck = ({
   compact([
     ...undecodable,
     ...unread,
-    decoded.length === 0 ? 'kdr decoded no record' : `sampled records of ${plural(decoded.length, 'topic')} decode`,
+    decoded.length === 0
+      ? 'no record was tested against its schema'
+      : `sampled records of ${plural(decoded.length, 'topic')} decode`,
     undecoded.length > 0 && `NOT decoded, only their schema ids were checked: ${joinTruncated(undecoded)}`,
     byHeader && `NOT checked, because a header names the schema: records of ${joinTruncated(byHeader)}`,
     skipped.length > 0 && `not read: ${joinTruncated(skipped)}`,
   ]).join('; ')
 
 export const describeRegistryProbe = (result: RegistryProbeResult): string =>
-  `${describeRecordCheck(result)}; ${result.hasWritten ? 'a write succeeded' : 'kdr tested no write'}`
+  `${result.hasWritten ? 'a write succeeded' : 'kdr tested no write'}; ${describeRecordCheck(result)}`
 
 const checkRegistryProbe = ({ schemas }: Survey, judgesRecords: boolean): CheckOutcome => {
   if (!schemas.known) return unknownCheck(schemas.why)

@@ -36,6 +36,8 @@ export interface KafkaApplication {
   readonly isHoldBroken?: true
   /** Set if the application has run to its end without an error, as one that only creates topics does. */
   readonly finished?: true
+  /** Set if only the deployment files have the application: none of its instances exists, not even a stopped one. */
+  readonly isAbsent?: true
   /** Why it counts as a user of Kafka, for the person who is asked. */
   readonly because: string
   /**

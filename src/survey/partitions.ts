@@ -204,7 +204,7 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   if (!metadata.known) return metadata
   const by = `Metadata from ${metadata.value.by}`
   if (!isKnownTrue(quorum)) {
-    const why = 'Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum'
+    const why = 'Metadata may be out of date, because kdr cannot tell whether there is a quorum'
     return unknownDueTo(quorum, why, by)
   }
   const hidden = explainHiddenTopics(sources, metadata.value)

@@ -70,7 +70,11 @@ it('Kafka Streams and Kafka Connect process every record once after kdr rebuilds
   }
   const recovery = cluster.kdr([...RECOVER, '--first', 'orders'], { env, preload: KILL_PRELOAD, started })
   onTestFinished(() => void kdr?.kill('SIGKILL'))
-  await waitUntil('orders is open', () => kdr?.exitCode !== null || screen.includes('open since'), 1_800_000)
+  await waitUntil(
+    'orders is open',
+    () => kdr?.exitCode !== null || screen.includes('ready for clients since'),
+    1_800_000,
+  )
   expect(screen.replaceAll(/\s+/g, ' ')).toMatch(/now: empty the state directory \(state\.dir\).*?\(group counter\)/)
   await oldCounter.kill()
   rmSync(streams.stateDir, { recursive: true })

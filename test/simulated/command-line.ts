@@ -69,6 +69,7 @@ export const useCommandLine = () => {
       return { ...life, state: world.cluster }
     }
 
+    let signals = new EventEmitter()
     /** `text` has both output streams, on one line. Each `machine` has journals of its own. */
     const kdr = async (line: string, machine = 'laptop') => {
       const result = { code: 0, out: '', text: '' }
@@ -80,11 +81,17 @@ export const useCommandLine = () => {
         stream.on('data', (chunk) => {
           result.text += chunk
         })
-      const env = { HOME: home, XDG_STATE_HOME: join(home, machine), KDR_CONFIG: config }
+      const env = {
+        HOME: home,
+        XDG_STATE_HOME: join(home, machine),
+        KDR_CONFIG: config,
+        DOCKER_HOST: `unix://${join(home, 'no-docker.sock')}`,
+      }
       const exit = (code: number) => {
         result.code = code
       }
       const host = Object.assign(new EventEmitter(), { stdin, stdout, stderr, env, exit })
+      signals = host
       await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process)
       // Backups are named by the second.
       for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
@@ -103,6 +110,6 @@ export const useCommandLine = () => {
     configure()
     /** Puts an earlier deployment back in its place. */
     const select = (life: ReturnType<typeof deploy>) => void clusters.set('prod', life)
-    return { store, deploy, select, kdr, configure }
+    return { store, deploy, select, kdr, configure, pressCtrlC: () => signals.emit('SIGINT', 'SIGINT') }
   }
 }

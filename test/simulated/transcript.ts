@@ -2,7 +2,7 @@
 import { EventEmitter } from 'node:events'
 import { PassThrough } from 'node:stream'
 import { createDryRunRenderer } from '../../src/cli/output/dry-run.ts'
-import { createLiveRenderer, createLogRenderer } from '../../src/cli/output/renderers.ts'
+import { createLiveRenderer, createLogRenderer, SILENT_RENDERER } from '../../src/cli/output/renderers.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
 import { createPrompter } from '../../src/cli/run/approval.ts'
@@ -31,10 +31,11 @@ const openRecordingTerminal = async (verbose: boolean) => {
   return { lines, stdin, host, terminal, style: await loadTextStyle(terminal) }
 }
 
-const printEnding = (terminal: Terminal, events: readonly RunEvent[]): void => {
+const printEnding = (terminal: Terminal, events: readonly RunEvent[], renderer = SILENT_RENDERER): void => {
   const started = events.find((event) => event.type === 'run.started') ?? null
   for (const event of events)
-    if (event.type === 'run.finished') terminal.out('', ...formatRunEnding(event, started, terminal))
+    if (event.type === 'run.finished')
+      terminal.out(...renderer.formatLastScreen(['', ...formatRunEnding(event, started, terminal)]))
 }
 
 /** The operator answers `a` where kdr offers it, and agrees to every other question. */
@@ -87,6 +88,6 @@ export const transcribeDryRun = async <Options>(deps: RunDeps<Options>, verbose 
     renderer.sink(event)
   }
   await rehearse({ ...deps, isDryRun: true, events: record })
-  printEnding(terminal, events)
+  printEnding(terminal, events, renderer)
   return { lines, events }
 }

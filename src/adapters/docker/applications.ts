@@ -264,6 +264,7 @@ const toApplication = (client: ClientService, marker: HeldAppMarker | undefined)
     // The hold is broken if the application runs although it has a marker.
     ...(marker !== undefined && savedReplicas === null && { isHoldBroken: true }),
     ...(finished && { finished }),
+    ...(containers.length === 0 && { isAbsent: true }),
     because,
     owner: known(null, 'compose starts nothing by itself'),
   }

@@ -282,7 +282,7 @@ export const prepareBackup = async (context: BackupContext, supervisor?: BackupS
   const name = await (supervisor?.approvePlan(plan) ?? chooseBackupName(type, ports, signal))
   if (forcedFull !== null) report({ type: 'note', text: `kdr makes a full backup: ${forcedFull}` })
   for (const { topic, why } of plan.chosen.link.restarts ?? [])
-    report({ type: 'note', text: `${topic} begins again in this backup, and the other topics continue: ${why}` })
+    report({ type: 'note', text: `this backup copies ${topic} in full: ${why}` })
   if (passedOver !== null)
     report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
 

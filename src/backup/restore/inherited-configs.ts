@@ -67,6 +67,12 @@ const listConfigsToSet = (
   })
 }
 
+/** Kafka's own default stands in for unread settings in the plan, but is no fact about the brokers. */
+const describeTargetValue = (defaults: BrokerConfigDefaults, key: InheritedKey): string =>
+  defaults === null
+    ? " (the new brokers' value is not known)"
+    : `, where these brokers have ${getTargetValue(defaults, key)}`
+
 const MAX_NAMED_TOPICS = 3
 
 /**
@@ -86,10 +92,7 @@ export const applyInheritedConfigs = (topics: readonly TopicToRestore[], facts: 
       (added.get(target) ?? []).flatMap(([key, value]) => (final[key] === value ? [{ target, key, value }] : [])),
     )
     return Array.from(
-      groupBy(
-        rows,
-        ({ key, value }) => `${key}=${value}, where these brokers have ${getTargetValue(facts.defaults, key)}`,
-      ),
+      groupBy(rows, ({ key, value }) => `${key}=${value}${describeTargetValue(facts.defaults, key)}`),
       ([setting, same]) => {
         const names =
           same.length > MAX_NAMED_TOPICS ? plural(same.length, 'topic') : same.map(({ target }) => target).join(', ')

@@ -30,9 +30,11 @@ export const formatCandidateTable = (
   all: readonly BackupCandidate[],
   selected: BackupCandidate | null,
   getLossWindow: (candidate: BackupCandidate) => Millis,
-  { columns, selection }: AdviceLayout,
+  { columns, selection, verbose }: AdviceLayout & { readonly verbose?: boolean },
 ): readonly Message[] => {
-  const shown = all.slice(0, MAX_CANDIDATE_ROWS)
+  // Once a backup is selected, the only other one of interest is the newest, with the reason against it.
+  const newestCount = selected === null || verbose ? MAX_CANDIDATE_ROWS : 1
+  const shown = all.filter(({ name }, at) => at < newestCount || name === selected?.name)
   const rows = shown.map((candidate) => {
     const loss = getLossWindow(candidate)
     const usable = candidate.lacks === undefined ? 'complete' : 'all records'
@@ -80,7 +82,7 @@ export const formatCandidateTable = (
       )),
     ...lacking,
     ...defects,
-    hiddenCount > 0 && advise`and ${hiddenCount} older: ${kdr('backup', 'list')}`,
+    hiddenCount > 0 && advise`and ${hiddenCount} more: ${kdr('backup', 'list')}`,
   ])
 }
 

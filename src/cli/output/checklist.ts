@@ -13,6 +13,7 @@ import { hasUnexpectedDoubt, sumLostRecords } from '../../model/loss.ts'
 import { isOwnStepKey } from '../../model/own-steps.ts'
 import { formatFollowUp, listUrgentNeeds, type StepFindings } from '../../model/verdict.ts'
 import { isOvertakenMark } from '../../report/journal-summary.ts'
+import { plural } from '../../units.ts'
 import { type HeadingOptions, Headings } from './headings.ts'
 import { QUIET_WAIT_MS } from './progress.ts'
 import { formatUrgentNeed, listGateLines } from './question.ts'
@@ -24,7 +25,7 @@ import {
   type RunEventOfType,
   shortenRefusal,
 } from './run-messages.ts'
-import { joinWithLimit, wrapText } from './text.ts'
+import { countScreenRows, joinWithLimit, wrapText } from './text.ts'
 
 export interface ChecklistOptions extends HeadingOptions {
   readonly verbose: boolean
@@ -32,6 +33,7 @@ export interface ChecklistOptions extends HeadingOptions {
   readonly asks: boolean
 }
 
+const MAX_COMMAND_ROWS = 2
 /** Durations below this are not shown. */
 const MIN_SHOWN_SECONDS = 1
 /** The kinds of failure that get no label, because their reasons already say what happened. */
@@ -336,8 +338,13 @@ export class Checklist {
     return places.flatMap((place) => wrapText(`Where: ${place}`, this.#options.columns(), '', '  '))
   }
 
+  /** A long command is left out without -v. It is never cut, because a part of it could be pasted and run. */
   formatCommands(commands: readonly string[]): readonly string[] {
-    return commands.map((command) => this.#options.style.dim(`        $ ${command}`))
+    const { style, columns, verbose } = this.#options
+    const lines = commands.map((command) => `        $ ${command}`)
+    const shown = lines.filter((line) => verbose || countScreenRows(line, columns()) <= MAX_COMMAND_ROWS)
+    const hidden = lines.length - shown.length
+    return compact([...shown, hidden > 0 && `        (-v shows ${plural(hidden, 'long command')})`]).map(style.dim)
   }
 
   formatItem(text: string): readonly string[] {

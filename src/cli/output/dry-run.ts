@@ -1,5 +1,5 @@
-// Prints a dry run on standard output: first the plan (the list of changes), then every numbered step with what kdr has
-// found and what it would do. The plan is known only at the end, so the lines of the steps are buffered until then.
+// Prints a dry run on standard output: every numbered step with what kdr has found and what it would do, and then the
+// plan (the list of changes). The plan comes last, and is shortened so that it stays on the screen.
 //
 // Each statement about the cluster has one of three labels:
 // - `now`: kdr has measured it.
@@ -15,10 +15,10 @@ import { plural } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
 import { Checklist } from './checklist.ts'
 import { openLiveLine } from './progress.ts'
-import { formatPlan } from './question.ts'
+import { formatPlan, MIN_PLAN_ROWS } from './question.ts'
 import type { RunRenderer } from './renderers.ts'
 import { formatGateSummary, type RunEventOfType, shortenRefusal } from './run-messages.ts'
-import { printLines, type TextStyle, wrapText } from './text.ts'
+import { countScreenRows, printLines, type TextStyle, wrapText } from './text.ts'
 
 type TaskEvent = Extract<RunEvent, { readonly key: string }>
 
@@ -234,38 +234,42 @@ class DryRunSteps {
   }
 }
 
+/** The rows for the shell's prompt, and for the last words of `kdr recover` without a scenario. */
+const RESERVED_ROWS = 3
+
 /** Returns the renderer that prints a dry run. `assumesFailure` is true with --assume-failure. */
 export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assumesFailure = false): RunRenderer => {
   const steps = new DryRunSteps(terminal, style, assumesFailure)
   const needs: string[] = []
+  let impact: readonly string[] = []
+  let plan: RunEventOfType<'plan.made'> | null = null
   let hasReachedEnd = false
   const gates = new Map<string, AskedGate>()
-  let buffered: (readonly string[])[] = []
+  const buffered: (readonly string[])[] = []
   let activity: string | null = null
   const live = terminal.live ? openLiveLine(terminal, () => activity && `${style.busy} ${activity}`) : null
 
-  const printNeeds = (): void => {
-    if (needs.length > 0) printLines(terminal, ['', style.bold('Before a real run:'), ...needs.splice(0)])
-  }
-  const printSteps = (): void => {
-    const lines = [...buffered, steps.finish(hasReachedEnd)].flat()
-    buffered = []
-    printNeeds()
-    if (lines.length > 0) printLines(terminal, ['', ...lines])
-  }
-  const printPlan = (event: RunEventOfType<'plan.made'>): void => {
-    const changes = event.changes.flatMap((change) =>
+  const formatFittedPlan = (rows: number): readonly string[] => {
+    if (plan === null) return []
+    const changes = plan.changes.flatMap((change) =>
       compact([gates.get(change.key)]).map((gate) => ({ ...change, gate })),
     )
-    printNeeds()
-    printLines(terminal, ['', ...formatPlan({ terminal, style }, { ...event, changes, revision: 1 }).lines])
+    const limit = terminal.verbose ? Number.POSITIVE_INFINITY : Math.max(MIN_PLAN_ROWS, rows)
+    return formatPlan({ terminal, style }, { ...plan, changes, revision: 1 }, limit, '-v').lines
+  }
+  const formatLastScreen: RunRenderer['formatLastScreen'] = (ending) => {
+    const above = [...impact, ...(needs.length > 0 ? [style.bold('Before a real run:'), ...needs] : [])]
+    const taken = RESERVED_ROWS + countScreenRows([...above, ...ending].join('\n'), terminal.columns)
+    const summary = [...above, ...formatFittedPlan(terminal.rows - taken)]
+    return summary.length === 0 ? ending : ['', ...summary, ...ending]
   }
 
   let isPrinted = false
   /** Ends the output. Prints the buffered steps, so that an interrupted dry run still shows how far it got. */
   const close = (): void => {
     live?.close()
-    if (!isPrinted) printSteps()
+    const lines = isPrinted ? [] : [...buffered, steps.finish(hasReachedEnd)].flat()
+    if (lines.length > 0) printLines(terminal, ['', ...lines])
     isPrinted = true
   }
   const sink = (event: RunEvent): void => {
@@ -275,7 +279,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
 
     if (event.type === 'run.started') printLines(terminal, steps.format(event))
     else if (event.type === 'todo.foreseen') needs.push(...steps.formatNeeds(event))
-    else if (event.type === 'plan.made') printPlan(event)
+    else if (event.type === 'plan.made') plan = event
     else if (event.type !== 'run.finished') buffered.push(steps.format(event))
     else {
       hasReachedEnd = event.exitCode === 0
@@ -285,5 +289,13 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
         terminal.out('', `NOT EVALUATED: ${later}, for lack of an earlier result; -v lists them`)
     }
   }
-  return { sink, note: (text) => (terminal.verbose ? terminal.out(text) : undefined), close }
+  return {
+    sink,
+    note: (text) => (terminal.verbose ? terminal.out(text) : undefined),
+    showImpact: (text) => {
+      impact = wrapText(text, terminal.columns, assumesFailure ? 'Assumed impact: ' : 'Impact: ', '  ')
+    },
+    formatLastScreen,
+    close,
+  }
 }

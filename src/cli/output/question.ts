@@ -17,7 +17,7 @@ export interface QuestionLayout {
 /** The rows for the question itself, and for a notice or a warning above the plan. */
 const RESERVED_ROWS = 4
 /** Even if the details of the change are long, the plan keeps this many rows. */
-const MIN_PLAN_ROWS = 7
+export const MIN_PLAN_ROWS = 7
 const MIN_CHANGE_ROWS = 3
 
 const getEllipsis = ({ terminal }: QuestionLayout): string => (terminal.unicode ? '…' : '...')
@@ -49,9 +49,9 @@ interface PlanLines {
 
 /**
  * Lists the changes, each with the number of its step, in at most `rows` rows: whole sentences if they fit, else one
- * row for each change, else only the first changes.
+ * row for each change, else only the first changes. `listedBy` is the key or flag that shows the others.
  */
-export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infinity): PlanLines => {
+export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infinity, listedBy = '?'): PlanLines => {
   const { columns } = layout.terminal
   const { changes, endsAt } = plan
   const clip = (text: string, end = '') => `${clipText(text, columns - measureColumns(end), getEllipsis(layout))}${end}`
@@ -79,7 +79,8 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
   const rest = changes.slice(shown)
   const lines = compact([
     ...entries.slice(0, shown).map(({ label, sentence, effect }) => clip(`${label}${sentence}`, effect)),
-    rest.length > 0 && clip(`  ${getEllipsis(layout)} ${rest.length} more (? lists them): ${countEffects(rest)}`),
+    rest.length > 0 &&
+      clip(`  ${getEllipsis(layout)} ${rest.length} more (${listedBy} lists them): ${countEffects(rest)}`),
     ...end.map((text) => clip(text)),
   ])
   return { lines: [...head, ...lines], listed: changes.slice(0, shown) }

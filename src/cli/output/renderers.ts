@@ -12,13 +12,17 @@ import type { Terminal } from '../terminal.ts'
 import { Checklist } from './checklist.ts'
 import { LiveStatus } from './live-status.ts'
 import { openLiveLine } from './progress.ts'
-import type { TextStyle } from './text.ts'
+import { type TextStyle, wrapText } from './text.ts'
 import { formatWait, WaitLog } from './wait-log.ts'
 
 export interface RunRenderer {
   readonly sink: EventSink
   /** Prints a minor fact that is not an event, such as the cluster id. A terminal shows it only with -v. */
   note(text: string): void
+  /** Shows what the failure means for Kafka's clients. */
+  showImpact(text: string): void
+  /** Returns the lines of the run's `ending`, below whatever must share the last screen with them. */
+  formatLastScreen(ending: readonly string[]): readonly string[]
   close(): void
 }
 
@@ -29,7 +33,13 @@ export const combineSinks =
     for (const sink of sinks) sink(event)
   }
 
-export const SILENT_RENDERER: RunRenderer = { sink: () => {}, note: () => {}, close: () => {} }
+export const SILENT_RENDERER: RunRenderer = {
+  sink: () => {},
+  note: () => {},
+  showImpact: () => {},
+  formatLastScreen: (ending) => ending,
+  close: () => {},
+}
 
 /** Writes every event as a line of JSON to standard output. docs/reference/json.md describes the events. */
 export const createNdjsonRenderer = (terminal: Terminal): RunRenderer => {
@@ -61,7 +71,13 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
     for (const text of lines) terminal.err(text)
     line.refresh()
   }
-  return { sink, note: (text) => (terminal.verbose ? terminal.err(text) : undefined), close: line.close }
+  return {
+    ...SILENT_RENDERER,
+    sink,
+    note: (text) => (terminal.verbose ? terminal.err(text) : undefined),
+    showImpact: (text) => terminal.err(...wrapText(text, terminal.columns, 'Impact: ', '  ')),
+    close: line.close,
+  }
 }
 
 /** The width for wrapping in a log. It is so large that lines are never wrapped, which keeps them easy to grep. */
@@ -119,7 +135,13 @@ export const createLogRenderer = (
     if (!quiet) terminal.err(`         ${text}`)
   }
 
-  return { sink, note, close: () => clearInterval(timer) }
+  return {
+    ...SILENT_RENDERER,
+    sink,
+    note,
+    showImpact: (text) => note(`Impact: ${text}`),
+    close: () => clearInterval(timer),
+  }
 }
 
 /** Output that a command adds to the result of its run. */

@@ -283,13 +283,14 @@ const formatFollowUps = (followUps: readonly FollowUp[], layout: AdviceLayout): 
   ]
 }
 
-/** Formats the outcome, the time and the loss of a run. */
+/** Formats the outcome, the time and the loss of a run. An interrupted run also lists its `madeChanges`. */
 const formatRunResult = (
   event: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
+  madeChanges: readonly string[],
 ): readonly string[] => {
   const finished = readRunEnd(event, compact([started]))
-  const { detail, ownSteps, coverage } = finished.verdict
+  const { cause, detail, ownSteps, coverage } = finished.verdict
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
   const isMeasured = started !== null && !dryRun && hasObjectives(kind)
@@ -302,6 +303,7 @@ const formatRunResult = (
         extent !== 'all' && `${extent === 'sample' ? 'Checked in a sample' : 'Not checked'}: ${what}`,
     ),
     formatStoppedStep(finished, kind),
+    ...(cause !== null && cause in SIGNAL_EXITS ? madeChanges : []),
     ...(isMeasured ? formatTimeResult(finished, started) : []),
     (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
       started !== null &&
@@ -351,8 +353,9 @@ export const formatRunVerdict = (
   event: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
+  madeChanges: readonly string[] = [],
 ): readonly string[] => [
-  ...wrapLines(formatRunResult(event, started), layout),
+  ...wrapLines(formatRunResult(event, started, madeChanges), layout),
   ...formatFollowUps(listShownFollowUps(event.verdict), layout),
   ...formatLeft(event, started, layout),
 ]
@@ -362,7 +365,7 @@ export const formatRunEnding = (
   finished: RunEventOfType<'run.finished'>,
   started: RunEventOfType<'run.started'> | null,
   layout: AdviceLayout = { columns: Number.POSITIVE_INFINITY },
-  { withNext = true } = {},
+  { withNext = true, madeChanges }: { readonly withNext?: boolean; readonly madeChanges?: readonly string[] } = {},
 ): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
   // Point to the run's record, unless the next command is its report anyway.
@@ -371,7 +374,7 @@ export const formatRunEnding = (
     !dryRun && !isReportNext && finished.run !== '' && advise`Record: ${kdr('runs', 'show', finished.run)}`,
   ])
   return [
-    ...formatRunVerdict(finished, started, layout),
+    ...formatRunVerdict(finished, started, layout, madeChanges),
     ...wrapLines(record, layout),
     ...(withNext ? formatRunNext(finished, started, layout) : []),
   ]

@@ -100,6 +100,10 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   return [...lines, line]
 }
 
+/** Counts the rows that a text takes on a terminal, which wraps long lines. */
+export const countScreenRows = (text: string, columns: number): number =>
+  text.split('\n').reduce((rows, line) => rows + Math.max(1, Math.ceil(measureColumns(line) / columns)), 0)
+
 /** Wraps an item of a list. A kubectl command at its end stays whole on its own line, so that it can be copied. */
 export const wrapListItem = (item: string, width: number): readonly string[] => {
   const [, text = item, command] = /^(.*:) (kubectl .*)$/.exec(item) ?? []

@@ -7,11 +7,7 @@ import type { Clock } from '../../ports/clock.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import type { Terminal } from '../terminal.ts'
-import { loadTextStyle, measureColumns, type TextStyle } from './text.ts'
-
-/** The number of rows that a line takes on this terminal, which wraps long lines. */
-export const countScreenRows = (line: string, columns: number): number =>
-  Math.max(1, Math.ceil(measureColumns(line) / columns))
+import { countScreenRows, loadTextStyle, type TextStyle } from './text.ts'
 
 /**
  * Returns a function that draws lines in place of those from its previous call. It measures with `stdout`, which has

@@ -13,6 +13,7 @@ import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { createDryRunRenderer } from '../output/dry-run.ts'
 import { createJunitReport, writeJunit, writeUnfinishedJunit } from '../output/junit.ts'
+import { trackMadeChanges } from '../output/made-changes.ts'
 import { getQuotedErrors } from '../output/quoted-errors.ts'
 import {
   combineSinks,
@@ -39,6 +40,7 @@ import {
   readTypedCommand,
 } from './approval.ts'
 import { diagnoseWithStore } from './evidence.ts'
+import { watchClientImpact } from './impact.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { buildTeamDeps, type ResumedRun } from './team-deps.ts'
 
@@ -178,6 +180,9 @@ export const openRunSession = async (
   const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(approving, style)
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
   const quotedErrors = getQuotedErrors(terminal)
+  const changes = trackMadeChanges()
+  // The recovery of one topic or group does not look at the whole cluster.
+  const impact = plan.kind === 'recovery' && !plan.scenario.subject ? watchClientImpact(renderer.showImpact) : null
   const junitFile = flags.junit
   // Write the JUnit file now, so that a wrong path is reported before the recovery begins.
   if (junitFile !== undefined) writeUnfinishedJunit(junitFile)
@@ -208,7 +213,11 @@ export const openRunSession = async (
       const calls =
         notifier === null || !started?.rtoTargetSeconds ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
       for (const line of calls) printWrapped(terminal, line, 'out')
-      printLines(terminal, ['', ...formatRunEnding(finishedEvent, started, terminal, { withNext: !deferNext })])
+      const ending = formatRunEnding(finishedEvent, started, terminal, {
+        withNext: !deferNext,
+        madeChanges: changes.describe(),
+      })
+      printLines(terminal, renderer.formatLastScreen(['', ...ending]))
       deferNext?.((label) => formatRunNext(finishedEvent, started, terminal, label))
     }
   }
@@ -223,6 +232,7 @@ export const openRunSession = async (
   const observe: World['observe'] = async (...surveyArgs) => {
     const survey = await world.observe(...surveyArgs)
     quotedErrors.learn(survey)
+    impact?.learn(survey, surveyArgs[0])
     if (survey.clusterId.known && survey.clusterId.value !== clusterId) {
       clusterId = survey.clusterId.value
       for (const each of [renderer, promptRenderer]) each.note(`Cluster id ${clusterId}`)
@@ -233,7 +243,9 @@ export const openRunSession = async (
   const sinks = [
     rememberStartAndEnd,
     report.sink,
+    changes.sink,
     interruption.watch,
+    impact?.sink ?? SILENT_RENDERER.sink,
 
     terminal.format === 'text' && !dryRun ? quotedErrors.filter(renderer.sink) : renderer.sink,
     promptRenderer.sink,
@@ -243,7 +255,7 @@ export const openRunSession = async (
   const events = combineSinks(...sinks, jsonRenderer.sink)
   // Events from the journal are not printed as JSON again.
   const recall: RunSession['recall'] = (lines) => {
-    for (const line of lines) (line.type === 'run.started' ? combineSinks(...sinks) : report.sink)(line)
+    for (const line of lines) combineSinks(...(line.type === 'run.started' ? sinks : [report.sink, changes.sink]))(line)
   }
 
   const close = (): void => {

@@ -208,6 +208,8 @@ export interface StepEffect<T> {
   readonly losses?: (target: T) => PossibleLosses | undefined
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
+  /** Whether a step with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */
+  readonly stopsNothing?: (target: T) => boolean
   /**
    * Returns an extra flag that a run without a terminal needs for this step, because `--allow` and `--confirm` do not
    * cover what the operator would have to type.

@@ -132,7 +132,7 @@ export const KEEP_QUORUM_DISKS: DiagnosisWarning = {
 }
 
 export const DISTRUST_METADATA: DiagnosisWarning = {
-  text: 'do not trust the leaders and ISRs that brokers report: they come from a frozen cache',
+  text: 'do not trust the leaders and ISRs that brokers report: they may be out of date',
   holds: ({ survey }) => doesBrokerAnswer(survey),
 }
 

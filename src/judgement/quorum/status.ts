@@ -299,12 +299,12 @@ const sortForStart = (now: Survey, nodes: readonly QuorumNode[]): readonly Quoru
         : 0),
   )
 
-/** Says how far the data of each node reaches. Nodes that all agree need no numbers. */
+/** Says how far the data of each node reaches. The numbers matter only if the nodes differ. */
 const formatZxids = (nodes: readonly QuorumNode[]): string => {
-  const reported = nodes.flatMap(({ name, zxid }) => (zxid === null ? [] : [`${name} to zxid 0x${zxid.toString(16)}`]))
+  const reported = nodes.flatMap(({ name, zxid }) => (zxid === null ? [] : [`0x${zxid.toString(16)} on ${name}`]))
   const [first] = nodes
-  if (first !== undefined && nodes.length > 1 && nodes.every(({ zxid }) => zxid === first.zxid)) return ''
-  return reported.length === 0 ? '' : ` (at least ${reported.join(', ')})`
+  if (first !== undefined && nodes.every(({ zxid }) => zxid === first.zxid)) return ''
+  return reported.length === 0 ? '' : ` (newest transaction seen: ${reported.join(', ')})`
 }
 
 /** Describes the state of these nodes' disks. Disks that could not be read are counted separately. */

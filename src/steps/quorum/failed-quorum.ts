@@ -189,7 +189,7 @@ export const identifyFailedQuorum = (hasSnapshot = false, ifNeeded = false): Dec
     title: 'Check the quorum and the disks of its nodes',
     brief: ({ because }) => because,
     why:
-      'Without a quorum, brokers answer from a frozen cache. ' +
+      'Without a quorum, brokers keep reporting the last state that they knew. ' +
       'The remaining data decides which nodes may start, and in which order.',
     budget: { expected: seconds(5), deadline: minutes(11) },
     resolve: (world) =>

@@ -170,6 +170,8 @@ export const findApplicationSkipReason = (now: Survey, found: Decision<FoundAppl
 
 interface StopApplicationsTarget {
   readonly applications: readonly Pick<KafkaApplication, 'name' | 'version' | 'replicas'>[]
+  /** Whether none of them has an instance, so that kdr only keeps them from starting. */
+  readonly areAbsent: boolean
   readonly unscalable: readonly string[]
   /** What the patterns of the configuration leave out, one line for each pattern. */
   readonly leftOut: readonly string[]
@@ -242,8 +244,12 @@ const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: Stop
     return isScalable(now, name) && ready?.known === true && ready.value > 0
   })
   const stopped = applications.filter(({ name }) => isScalable(now, name))
+  const areAbsent = applications.every(({ name }) => findSurveyedApplication(now, name)?.isAbsent)
   return running.length === 0
-    ? { state: 'done', detail: `${plural(stopped.length, 'application')} stopped` }
+    ? {
+        state: 'done',
+        detail: `${plural(stopped.length, 'application')} ${areAbsent ? 'kept from starting' : 'stopped'}`,
+      }
     : { state: 'under-way', detail: `${joinTruncated(running.map(({ name }) => name))} is still stopping` }
 }
 
@@ -296,17 +302,21 @@ export const stopApplications = (
       return {
         target: {
           applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })),
+          areAbsent: running.every(({ isAbsent }) => isAbsent),
           unscalable: running.flatMap(({ name, isUnscalable }) => (isUnscalable ? [name] : [])),
           leftOut: describeLeftOut(running),
         },
       }
     },
-    preview: ({ applications, unscalable, leftOut = [] }) => ({
-      sentence: `stop ${describeReplicas(applications)}`,
+    stopsNothing: ({ areAbsent }) => areAbsent,
+    preview: ({ applications, areAbsent, unscalable, leftOut = [] }) => ({
+      sentence: areAbsent
+        ? `keep ${describeReplicas(applications)} from starting`
+        : `stop ${describeReplicas(applications)}`,
       changes: [
         ...describeRemaining(applications),
         ...leftOut,
-        ...(rebuild === null ? [] : ['they start again once the records are back, with as many instances as now']),
+        ...(rebuild === null ? [] : ['kdr starts these instances once the records are back']),
         ...unscalable.map((name) => `${name} keeps running: kdr cannot scale it`),
       ],
     }),
@@ -609,10 +619,11 @@ export const startApplications = (
     done: doneWith(['applications'], (now, { applications }) => {
       const left = applications.filter(({ name }) => !givenUp.has(name) && isStopped(now, name)).map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
+      const started = applications.map(({ name }) => name).filter((name) => !givenUp.has(name))
       const notBack = Array.from(givenUp, ([name, why]) => `; NOT BACK: ${name}: ${why}`).join('')
       return {
         state: 'done',
-        detail: `${plural(applications.length - givenUp.size, 'application')} started${notBack}`,
+        detail: `${joinTruncated(started) || 'no application'} started${notBack}`,
         warning: givenUp.size > 0 && 'followed-up',
       }
     }),

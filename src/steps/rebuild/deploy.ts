@@ -185,7 +185,7 @@ export const buildDeployStep = (
       }
     },
     preview: ({ source, creations, changes, diff, location }) => ({
-      sentence: `apply ${source}: ${compact([creations.length > 0 && `${creations.length} to create`, changes.length > 0 && `${changes.length} to change`]).join(', ')}${describeDestination(location, movedFrom)}`,
+      sentence: `apply ${source}: ${compact([creations.length > 0 && `create ${plural(creations.length, 'resource')}`, changes.length > 0 && `change ${plural(changes.length, 'resource')}`]).join(', ')}${describeDestination(location, movedFrom)}`,
       // List the objects by name, so that the operator can spot a wrong namespace, or an empty volume in place of an
       // external one.
       changes: compact([

@@ -563,7 +563,7 @@ export const resolveRestorePlan = async (
     ...listTopicOperatorWarnings(now, backedUpTopics),
     ...findRestartsInChain(chain.archives, listSources(selected)).map(
       ({ topic, why, archive }) =>
-        `${why}; ${topic} begins again in ${archive}: records that only earlier backups have are not restored`,
+        `${why}; kdr restores ${topic} from ${archive} on, without the records that only earlier backups have`,
     ),
     writtenSince.size > 0 &&
       `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,

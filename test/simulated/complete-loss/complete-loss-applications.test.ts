@@ -105,3 +105,18 @@ it.each(['written-replace-topics', 'written-load-data'])(
     await loss.expectAllRecords()
   },
 )
+
+it.each([
+  [['billing', 'shop'], 'yes', /^keep shop .*billing from starting/],
+  [['billing'], 'type', /^stop shop/],
+])("asks for the cluster's name only if an application exists (absent: %s)", async (absent, ask, sentence) => {
+  const { deps, events } = await composeAmended(({ applications }) => ({
+    applications: mapKnown(applications, (all) =>
+      all.map((each) => (absent.includes(each.name) ? { ...each, isAbsent: true as const } : each)),
+    ),
+  }))
+  expect(await executeRun(deps)).toMatchObject({ exit: 'ok' })
+  expect(events.find((event) => event.type === 'gate.asked' && event.step === 'hold-applications')).toMatchObject({
+    gate: { ask, effect: 'stop', text: expect.arrayContaining([expect.stringMatching(sentence)]) },
+  })
+})

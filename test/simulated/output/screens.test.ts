@@ -7,6 +7,7 @@ import type { Approver, RunDeps, RunResult } from '../../../src/engine/interacti
 import { executeRun } from '../../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../../src/engine/step.ts'
 import { seconds } from '../../../src/units.ts'
+import { createRoom, makeLampRunbook, prepareLampRun, switchOn } from '../../helpers/lamps.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { RUNBOOK_CASES } from '../runbook-cases.ts'
@@ -54,10 +55,11 @@ describe.each(USUAL_RUNS)('the screen of a $id run', ({ id, compose }) => {
     }
   })
 
-  it('begins a dry run with its plan, and does not present a predicted state of the cluster as the current one', async () => {
+  it('ends a dry run with its plan, and does not present a predicted state of the cluster as the current one', async () => {
     const { lines, events } = await transcribeDryRun(await compose())
     await expect(maskMeasurements(lines)).toMatchFileSnapshot(`screens/${id}.dry-run.txt`)
-    expect(lines.find((line) => /^(Plan:|\[)/.test(line))).toMatch(/^Plan: /)
+    expect(lines.slice(-23).findLast((line) => /^(Plan:|\[)/.test(line))).toMatch(/^Plan: /)
+    expect(lines.filter(({ length }) => length > 160)).toEqual([])
     expectScreenRules(lines, events)
 
     const assumption = lines.findIndex((line) => line.startsWith('From here on'))
@@ -116,6 +118,11 @@ it('shows the title and the detail of every result with -v', async () => {
     if (event.type === 'step.settled') expect(flatten(lines)).toContain(`${event.title}: ${event.detail}`)
 })
 
+it('shows the long commands of a dry run with -v', async () => {
+  const { lines } = await transcribeDryRun(await composeBackupRestore(), true)
+  expect(lines).toContainEqual(expect.stringMatching(/\$ kafka-topics.sh --create .{160}/))
+})
+
 it('mentions unbalanced leaders after a declined election without calling them a failure', async () => {
   const simulation = openSimulation()
   await simulation.faults.inject('kill-broker', {}, NO_ABORT)
@@ -130,4 +137,13 @@ it('mentions unbalanced leaders after a declined election without calling them a
     routine: false,
     brief: expect.stringMatching(/^healthy for .*; also: the leaders are not balanced: \d+ %/),
   })
+})
+
+it('shortens the plan of a dry run with 60 changes to the screen, except with -v', async () => {
+  const lamps = Array.from({ length: 60 }, (_, at) => `lamp${at}`)
+  const room = createRoom(...lamps)
+  const { deps } = prepareLampRun(room, makeLampRunbook(...lamps.map((lamp) => switchOn(room, lamp))))
+  const { lines } = await transcribeDryRun(deps)
+  expect(flatten(lines.slice(-23))).toMatch(/Plan: 60 changes .* more \(-v lists them\).* DRY RUN/)
+  expect(flatten((await transcribeDryRun(deps, true)).lines)).toMatch(/Plan: 60 changes .*lamp59/)
 })

@@ -121,7 +121,7 @@ describe('a backup that lacks only metadata', () => {
     const criteria = { name: null, toTime: null, endpoints: source.endpoints, answering: null, now: 0, command: String }
     const { all, selected } = await chooseRebuildBackup(store, criteria, null, NO_ABORT)
     const rows = await createContentsReader(store, NO_ABORT).describeRows(all)
-    expect(formatCandidateTable(rows, selected, () => 0, { columns: 80 }).join('\n')).toMatch(
+    expect(formatCandidateTable(rows, selected, () => 0, { columns: 80, verbose: true }).join('\n')).toMatch(
       new RegExp(`${last} .*360 +all records, selected.*${first} .*350 +complete.*without topic settings, ACLs`, 's'),
     )
 

@@ -50,7 +50,7 @@ it('advises a second look after an election, and kdr doctor after a failed read'
 })
 
 describe('with only the addresses of brokers', () => {
-  const FROZEN = unknownBecause('not-offered', 'Metadata may come from a frozen cache', 'test')
+  const FROZEN = unknownBecause('not-offered', 'Metadata may be out of date', 'test')
   const NO_ZOOKEEPER = unknownBecause('not-offered', 'no ZooKeeper server is configured', 'test')
 
   const withoutPlatform = (now: Survey): Survey => {

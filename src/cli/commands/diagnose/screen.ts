@@ -23,8 +23,15 @@ import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../.
 import { formatDuration } from '../../../units.ts'
 import { formatLeftChanges } from '../../output/left-changes.ts'
 import { describeNextCommand, formatRepair, trimAroundCommand } from '../../output/next.ts'
-import { clipText, fitTexts, joinWithLimit, measureColumns, type TextStyle, wrapText } from '../../output/text.ts'
-import { countScreenRows } from '../../output/watch.ts'
+import {
+  clipText,
+  countScreenRows,
+  fitTexts,
+  joinWithLimit,
+  measureColumns,
+  type TextStyle,
+  wrapText,
+} from '../../output/text.ts'
 import { layOutClientFindings } from './clients.ts'
 import { formatDetachedVolumes } from './detached-volumes.ts'
 import { describeIdentifiedNodes } from './nodes.ts'

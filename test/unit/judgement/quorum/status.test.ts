@@ -277,7 +277,7 @@ describe('the assessment of a quorum', () => {
     )
     const judged = classifyQuorumFailure(reaching)
     expect(judged).toMatchObject({
-      target: { because: expect.stringContaining('at least zk1 to zxid 0x10, zk2 to zxid 0x100000002') },
+      target: { because: expect.stringContaining('newest transaction seen: 0x10 on zk1, 0x100000002 on zk2') },
     })
     expect('target' in judged && judged.target.broken.map(({ name }) => name)).toEqual(['zk2', 'zk1', 'zk3'])
   })

@@ -35,13 +35,13 @@ const check = async (hex: string, header: string, ruleSet?: object): Promise<str
 it('reads no schema id from a record value if a header names the schema of the value', async () => {
   expect(await check('000002044445', '__key_schema_id')).toContain('lacks the schema with id 132164')
   expect(await check('000002044445', '__value_schema_id')).toBe(
-    'kdr decoded no record; NOT checked, because a header names the schema: records of orders',
+    'no record was tested against its schema; NOT checked, because a header names the schema: records of orders',
   )
 })
 
 it('does not decode a payload that a Schema Registry rule has encrypted', async () => {
   expect(await check('0000000001020304', 'trace')).toContain('do not fit the schema')
   expect(await check('0000000001020304', 'trace', { encodingRules: [{ type: 'ENCRYPT_PAYLOAD' }] })).toBe(
-    'kdr decoded no record; NOT decoded, only their schema ids were checked: orders',
+    'no record was tested against its schema; NOT decoded, only their schema ids were checked: orders',
   )
 })

@@ -103,7 +103,7 @@ it('a complete-loss recovery resolves the backup "latest" to the newest backup, 
     goneNodes: ['zk-1'],
     backupOf: expect.any(String),
   })
-  expect(said.join('\n')).toMatch(new RegExp(`${NEWER} .*complete, selected\\n${OLDER} .* complete`))
+  expect(said.join('\n')).toMatch(new RegExp(`${NEWER} .*complete, selected\\nand 1 more: kdr backup list`))
 })
 
 it.each([

@@ -47,7 +47,8 @@ export const readLog = ({ home, run }, topic) =>
   run(['sh', '-c', 'cat "$1"/kdr/labs/*/kafka*/data/"$2"-*/*.log > /dev/null', 'readLog', home, topic])
 
 /** Gives `use` the name of a full topic, and removes it afterwards. */
-export const withRecords = async (lab, codec, use, topic = `load-${codec}`) => {
+export const withRecords = async (lab, codec, use) => {
+  const topic = `load-${codec}`
   await emptyTopic(lab, topic)
   try {
     await produce(lab, topic, codec)

@@ -69,14 +69,14 @@ const readLoadSeconds = ({ home }, run) => {
   return (readTime('step.acted') - readTime('step.intent')) / 1000
 }
 
-const measureKdr = async (machine, topic) => {
+const measureKdr = async (machine, topic, round = 'again') => {
   const store = path.join(machine.home, topic)
   const where = ['--cluster', NAME, '--store', store]
   try {
     const backup = await machine.kdr(['backup', 'create', ...where, '--topic', topic])
     const verify = await machine.kdr(['backup', 'verify', 'latest', ...where])
     await machine.run(['sync'])
-    const restore = await restoreLatest(machine, store, `${topic}-again-`)
+    const restore = await restoreLatest(machine, store, `${topic}-${round}-`)
     const { run, forecast } = JSON.parse(restore.out)
     const { bytes, weight } = forecast
     const seconds = readLoadSeconds(machine, run)
@@ -87,17 +87,20 @@ const measureKdr = async (machine, topic) => {
   }
 }
 
-/** `start`: a topic of a few records. `usual`: the records of the other parts. The first round of each warms up. */
-const measureReferences = async (machine, lab) => {
+/** Measures three times, and keeps the round with the median processor time of the restore. */
+const measureThrice = async (measure) => {
   const rounds = []
-  for (const topic of ['few-a', 'few-b']) {
-    await lab.create([`${topic}:24:1`], 2)
-    const start = await measureKdr(machine, topic)
-    const usual = await withRecords(lab, 'lz4', (name) => measureKdr(machine, name), `usual-${topic}`)
-    rounds.push({ start, usual })
-  }
-  await lab.remove('few-')
-  return rounds.at(-1)
+  for (const round of [1, 2, 3]) rounds.push(await measure(round))
+  return rounds.sort((one, other) => one.restore.cpu - other.restore.cpu)[1]
+}
+
+/** `start`: a topic of a few records. `usual`: the records of the other parts. */
+const measureReferences = async (machine, lab) => {
+  const usual = await withRecords(lab, 'lz4', (topic) => measureThrice((round) => measureKdr(machine, topic, round)))
+  await lab.create(['few:24:1'], 2)
+  const start = await measureThrice((round) => measureKdr(machine, 'few', round))
+  await lab.remove('few')
+  return { start, usual }
 }
 
 const measureShape = async (machine, lab, shape) => {

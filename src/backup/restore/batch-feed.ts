@@ -48,7 +48,7 @@ const MIN_FEED_BYTES = 64 * KIB
 
 /**
  * Returns the most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is
- * already read.
+ * already read. Up to two repacked slices come on top.
  */
 export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment' | 'bytes'>): number => {
   const largest = Math.max(stored.largestSegment, Math.min(stored.bytes, MAX_COPIED_SEGMENT_BYTES))
@@ -127,7 +127,7 @@ async function* prepareSlices(
   for (const [index, run] of runs.entries()) {
     const content = await (ahead ?? readSegmentRun(run, signal))
     const nextRun = runs[index + 1]
-    ahead = nextRun && suppressUnhandledRejection(readSegmentRun(nextRun, signal))
+    ahead = undefined
 
     // Each slice uses the segment's memory until it is repacked, and each unchanged batch until it is acknowledged.
     const slices = [...sliceBatches(content.bytes)]
@@ -148,6 +148,8 @@ async function* prepareSlices(
       })
       release()
       yield pieces
+      // Only now have all pieces of the segment before this one been sent, so that the feed holds two at most.
+      ahead ??= nextRun && suppressUnhandledRejection(readSegmentRun(nextRun, signal))
     }
   }
 }

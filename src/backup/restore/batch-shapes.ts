@@ -11,6 +11,7 @@ import {
   canCompressWith,
   decompressRecords,
 } from '../../model/batches/compression.ts'
+import { chooseCodec } from '../../model/batches/merger.ts'
 import { needsRepacking, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { KIB, MIB, plural } from '../../units.ts'
@@ -19,7 +20,7 @@ import { computeAverageBatchBytes } from './batch-feed.ts'
 import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
 
 interface CodecSample {
-  /** The codec of most compressed records, or 0 if none is compressed. */
+  /** The codec of most compressed records, or 0 if hardly any is compressed. */
   readonly codec: number
   /** The size of the uncompressed records, divided by that of their batches. */
   readonly expansion: number
@@ -45,16 +46,16 @@ export const sampleBatches = (segment: Buffer, averageBatchBytes: number): Codec
     const { length } = decompressRecords(codec, bytes.subarray(BATCH_FIELD_OFFSET.records))
     // Larger batches that lz4 could not shrink are merged as uncompressed ones.
     const isStored = codec === CODEC_LZ4 && length < bytes.length && averageBatchBytes >= TINY_BATCH_BYTES
-    if (!isStored) plainBytes[codec] = (plainBytes[codec] ?? 0) + length
+    const used = isStored ? 0 : codec
+    plainBytes[used] = (plainBytes[used] ?? 0) + length
     storedBytes += bytes.length
     if (storedBytes >= SAMPLE_BYTES) break
   }
   const expansion = sumBy(plainBytes, (bytes) => bytes) / Math.max(1, storedBytes)
-  plainBytes[0] = 0
   return {
-    codec: plainBytes.indexOf(Math.max(...plainBytes)),
+    codec: chooseCodec(plainBytes),
     expansion,
-    isRepacked: needsRepacking(segment.subarray(0, storedBytes), { averageBatchBytes, skip: 0, toTime: null }),
+    isRepacked: needsRepacking(segment, { averageBatchBytes, skip: 0, toTime: null }),
   }
 }
 
@@ -68,19 +69,20 @@ const chooseSegment = (partitions: readonly StoredPartition[]): StoredSegment | 
   })
 }
 
-/** A run makes its plan several times. The samples of each archive are kept by the path of their segment. */
+/** A run makes its plan several times. The samples of each archive are kept by their topic and segment. */
 const knownSamples = new WeakMap<StoredSegment['archive'], Map<string, CodecSample>>()
 
 /** Returns null for a segment that cannot be read. The restore reports that when it checks or loads the records. */
 const readSample = async (stored: StoredSegment | undefined, signal: AbortSignal): Promise<CodecSample | null> => {
   if (stored === undefined) return null
   const known = knownSamples.get(stored.archive) ?? new Map<string, CodecSample>()
+  const key = `${stored.partition.topic} ${stored.segment.path}`
   const sample =
-    known.get(stored.segment.path) ??
+    known.get(key) ??
     (await withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
       sampleBatches(bytes, computeAverageBatchBytes([stored])),
     ).catch(onKdrError(signal, () => null)))
-  if (sample !== null) knownSamples.set(stored.archive, known.set(stored.segment.path, sample))
+  if (sample !== null) knownSamples.set(stored.archive, known.set(key, sample))
   return sample
 }
 

@@ -40,6 +40,18 @@ const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
   (value?.length ?? 0) +
   headers.reduce((sum, header) => sum + header.key.length + (header.value?.length ?? 0) + 4, 24)
 
+/** Compressing is slow, so a few compressed records among uncompressed ones do not cause it. */
+const MIN_COMPRESSED_SHARE = 0.1
+
+/**
+ * Chooses the codec for a mix of records, given their uncompressed bytes by codec. Uncompressed records do not outvote a
+ * codec, because a producer with a codec also writes them where the codec gains nothing.
+ */
+export const chooseCodec = ([plain = 0, ...compressed]: Iterable<number>): number => {
+  const bytes = sumBy(compressed, (each) => each)
+  return bytes > MIN_COMPRESSED_SHARE * (plain + bytes) ? 1 + compressed.indexOf(Math.max(...compressed)) : 0
+}
+
 let sharedPayload: Buffer | undefined
 
 export interface MergedBatch {
@@ -94,15 +106,14 @@ export class BatchMerger {
     if (this.#length >= MERGED_BATCH_BYTES) this.flush()
   }
 
-  /** Uncompressed records do not count: a producer with a codec also writes them where the codec gains nothing. */
   #countBytes(codec: number, bytes: number): void {
-    if (codec !== 0) this.#bytesByCodec[codec] = (this.#bytesByCodec[codec] ?? 0) + bytes
+    this.#bytesByCodec[codec] = (this.#bytesByCodec[codec] ?? 0) + bytes
   }
 
-  /** Finishes the batch, in the codec that most of its compressed records had. */
+  /** Finishes the batch. If this Node cannot write its codec, it gets gzip. */
   flush(): void {
     if (this.#length === 0) return
-    const commonest = this.#bytesByCodec.indexOf(Math.max(...this.#bytesByCodec))
+    const commonest = chooseCodec(this.#bytesByCodec)
     const codec = canCompressWith(commonest) ? commonest : CODEC_GZIP
     for (const { batch, count } of encodeBatches(this.#decoded.splice(0), { codec, maxBytes: MERGED_BATCH_BYTES }))
       this.#emit({ batch, count })

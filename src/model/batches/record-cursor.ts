@@ -3,7 +3,7 @@
 /** A varint of this many bytes has 49 bits, which a number holds exactly. */
 const MAX_VARINT_BYTES = 7
 
-/** Its fields describe the record that `read` has read last. */
+/** The cursor's fields describe the record that `read` has read last. */
 export class RecordCursor {
   readonly bytes: Buffer
   timestampDelta = 0

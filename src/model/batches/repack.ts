@@ -2,7 +2,7 @@
 // its records into a new one. kdr does that with batches that a broker would not accept (missing offsets,
 // LogAppendTime), with those of which it needs only a part, and with small ones, which would need too many requests.
 import { type Instant, KIB } from '../../units.ts'
-import { copyIntoShared, freeBuffer } from '../memory.ts'
+import { freeBuffer } from '../memory.ts'
 import {
   BATCH_ATTRIBUTE,
   BATCH_FIELD_OFFSET,
@@ -90,12 +90,11 @@ export const needsRepacking = (bytes: Buffer, options: RepackOptions): boolean =
 
 let groupMemory: Buffer | undefined
 
-/** Copies a group out of shared memory, from which Node would copy each record byte by byte. */
+/** Copies a group out of shared memory, from which Node would copy each record byte by byte. `fill` does not. */
 const copyGroup = (group: Buffer): Buffer => {
   if (group.length > GROUP_BYTES) return group
   groupMemory ??= Buffer.allocUnsafeSlow(GROUP_BYTES)
-  copyIntoShared(groupMemory, 0, group)
-  return groupMemory.subarray(0, group.length)
+  return groupMemory.subarray(0, group.length).fill(group)
 }
 
 class Repacker {
@@ -137,7 +136,7 @@ class Repacker {
     else this.#decodeBatch(at, end)
   }
 
-  /** The slow way, which takes any batch, and names the damage of one that it cannot read. */
+  /** Decodes the records one by one. That is slow, but works for any batch, and names the damage of a broken one. */
   #decodeBatch(at: number, end: number): void {
     const batch = walkBatches(this.#bytes.subarray(at, end)).next().value as BatchView
     const kept = decodeRecordsUpTo(batch, this.#options.toTime)
@@ -148,7 +147,7 @@ class Repacker {
   #addToGroup(at: number, end: number): void {
     if (end - (this.#group[0]?.at ?? at) > GROUP_BYTES) this.#repackGroup()
     const start = this.#group[0]?.at ?? at
-    // A tiny batch keeps its codec even so, because it may only have been too short to shrink.
+    // A batch that lz4 has not shrunk counts as uncompressed, unless it may only have been too short to shrink.
     const stored = this.#options.averageBatchBytes < TINY_BATCH_BYTES ? null : viewStoredLz4(this.#bytes, at, end)
     const from = stored === null ? at + FIELD.records : stored.byteOffset - this.#bytes.byteOffset
     const to = stored === null ? end : from + stored.length
@@ -200,6 +199,7 @@ class Repacker {
       const timestamp = hasAppendTime ? base : base + cursor.timestampDelta
       if (toTime === null || timestamp <= toTime) this.#merger.copyRecord(cursor, timestamp, codec)
     }
+    // The next batch of this codec begins here.
     cursor.end = next + BATCH_SEPARATOR.length
     return true
   }

@@ -24,7 +24,7 @@ const makePartition = (topic: string, bytes: number, batches: readonly Buffer[],
   return {
     topic,
     ...totals,
-    segments: [{ archive: { segment }, segment: { path: topic, ...totals } }],
+    segments: [{ archive: { segment }, partition: { topic }, segment: { path: topic, ...totals } }],
   } as unknown as StoredPartition
 }
 

@@ -159,6 +159,11 @@ describe('preparing the stored batches of a segment for a restore', () => {
     expect(times).toEqual(range(0, 1400))
   })
 
+  it('compresses nothing for one compressed batch among many others', () => {
+    const { views } = read(range(0, 50).map((at) => batch(at, at + 1, { codec: at === 7 ? 1 : 0, size: 200 })))
+    expect(views.map(({ codec, count }) => [codec, count])).toEqual([[0, 50]])
+  })
+
   it.each([1, 2, 3])('keeps a batch and a record that are larger than a merged batch, with codec %i', (codec) => {
     const tiny = (from: number) => range(from, from + 50).map((at) => batch(at, at + 1, { codec, size: 200 }))
     const { views, times } = read([

@@ -30,7 +30,7 @@ import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
 import { restoreMemory } from './parts/restore-memory.mjs'
-import { SHAPE_NAMES, shapes, shapesMemory } from './parts/shapes.mjs'
+import { SHAPE_NAMES, shapes, shapesScale } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
 import { week } from './parts/week.mjs'
@@ -58,7 +58,7 @@ const PARTS = {
   delay,
   'restore-memory': () => restoreMemory,
   shapes,
-  'shapes-memory': shapesMemory,
+  'shapes-scale': shapesScale,
   workers,
   protect,
   requests,

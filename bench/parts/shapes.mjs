@@ -5,7 +5,7 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { repeatLogAsBackup } from '../archive.mjs'
 import { NAME } from '../lab.mjs'
-import { stopped } from '../measure.mjs'
+import { median, stopped } from '../measure.mjs'
 import { RECORDS, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 const SHAPE_RECORDS = 0.6 * RECORDS
@@ -87,11 +87,16 @@ const measureKdr = async (machine, topic, round = 'again') => {
   }
 }
 
-/** Measures three times, and keeps the round with the median processor time of the restore. */
+/** Measures three times, and returns the median of each time. */
 const measureThrice = async (measure) => {
   const rounds = []
   for (const round of [1, 2, 3]) rounds.push(await measure(round))
-  return rounds.sort((one, other) => one.restore.cpu - other.restore.cpu)[1]
+  const toMedian = (pick) => median(rounds.map(pick))
+  const commands = ['backup', 'verify', 'restore'].map((kind) => [
+    kind,
+    { cpu: toMedian((each) => each[kind].cpu), main: toMedian((each) => each[kind].main) },
+  ])
+  return { ...rounds[0], ...Object.fromEntries(commands), seconds: toMedian(({ seconds }) => seconds) }
 }
 
 /** `start`: a topic of a few records. `usual`: the records of the other parts. */
@@ -189,11 +194,30 @@ const restoreRepeatedLog = async (machine, lab, times) => {
   }
 }
 
-export const shapesMemory = ({ scale }) =>
-  [1, scale].map((times) => ({
-    what: `Peak memory of a restore of small lz4 batches: ${times} × ${SIZE}`,
+export const shapesScale = ({ scale }) => {
+  let series = null
+  const measureBoth = async (machine, lab) => [
+    await restoreRepeatedLog(machine, lab, 1),
+    await restoreRepeatedLog(machine, lab, scale),
+  ]
+  const readBytes = ({ out }) => JSON.parse(out).forecast.bytes
+  const perGigabyte =
+    (time) =>
+    ([one, many]) =>
+      ((many[time] - one[time]) * 1e9) / (readBytes(many) - readBytes(one))
+  return [
+    { what: `peak memory for ${SIZE}`, unit: 'MiB', most: 450, pick: ([one]) => one.rss },
+    { what: `peak memory for ${scale} times as much`, unit: 'MiB', most: 450, pick: ([, many]) => many.rss },
+    { what: 'CPU for each further GB', unit: 's', pick: perGigabyte('cpu') },
+    { what: 'main thread for each further GB', unit: 's', pick: perGigabyte('main') },
+  ].map(({ what, unit, most, pick }) => ({
+    what: `restore of small lz4 batches: ${what}`,
     lab: 'once',
-    unit: 'MiB',
-    target: () => 450,
-    run: async (machine, lab) => ({ ours: (await restoreRepeatedLog(machine, lab, times)).rss }),
+    unit,
+    target: () => most,
+    run: async (machine, lab) => {
+      series ??= measureBoth(machine, lab)
+      return { ours: pick(await series) }
+    },
   }))
+}

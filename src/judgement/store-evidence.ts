@@ -103,7 +103,7 @@ const adviseRestore = (reset: ClusterReset): Message => {
     : advise`restore the backup: ${kdr('recover', 'complete-loss', '--backup', backup)}`
 }
 
-export const adviseOnReset = (reset: ClusterReset): Message => {
+const adviseOnReset = (reset: ClusterReset): Message => {
   const accept = kdr('assess', '--accept-reset')
   if (reset.lacks !== undefined)
     return advise`set missing users and broker settings with kafka-configs. To restore ACLs and quotas:

@@ -97,7 +97,7 @@ const readSegmentRun = async (run: readonly StoredSegment[], signal: AbortSignal
 const SLICE_BYTES = 2 * MERGED_BATCH_BYTES - 64 * KIB
 
 /** Cuts a segment into slices of whole batches. A batch that is larger than a slice gets its own. */
-export function* sliceBatches(bytes: Buffer): Generator<Buffer> {
+function* sliceBatches(bytes: Buffer): Generator<Buffer> {
   for (let at = 0, firstEnd = findBatchEnd(bytes, 0); firstEnd !== null; firstEnd = findBatchEnd(bytes, at)) {
     const end = Math.max(firstEnd, at + measureCompleteBatches(bytes.subarray(at, at + SLICE_BYTES)))
     yield bytes.subarray(at, end)

@@ -12,7 +12,7 @@ import {
   decompressRecords,
 } from '../../model/batches/compression.ts'
 import { chooseCodec } from '../../model/batches/merger.ts'
-import { needsRepacking, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
+import { isCostlyToRepack, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { KIB, MIB, plural } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
@@ -39,7 +39,7 @@ const SAMPLE_CONCURRENCY = 4
 const SAMPLE_BYTES = 32 * KIB
 
 /** Examines the first batches of a segment. */
-export const sampleBatches = (segment: Buffer, averageBatchBytes: number): CodecSample => {
+const sampleBatches = (segment: Buffer, averageBatchBytes: number): CodecSample => {
   const plainBytes = new Float64Array(CODEC_ZSTD + 1)
   let storedBytes = 0
   for (const { codec, bytes } of walkBatches(segment)) {
@@ -55,7 +55,7 @@ export const sampleBatches = (segment: Buffer, averageBatchBytes: number): Codec
   return {
     codec: chooseCodec(plainBytes),
     expansion,
-    isRepacked: needsRepacking(segment, { averageBatchBytes, skip: 0, toTime: null }),
+    isRepacked: isCostlyToRepack(segment, { averageBatchBytes, skip: 0, toTime: null }),
   }
 }
 
@@ -122,10 +122,10 @@ export const readBatchShapes = async (
 const RECORD_COST = 80
 const UNCOMPRESSED_COSTS = { batch: 50, repack: 0, check: 0 }
 const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
-  [CODEC_GZIP]: { batch: 500, repack: 3, check: 0.7 },
-  [CODEC_SNAPPY]: { batch: 100, repack: 0.6, check: 0.2 },
-  [CODEC_LZ4]: { batch: 100, repack: 0.6, check: 0.2 },
-  [CODEC_ZSTD]: { batch: 400, repack: 1, check: 0.3 },
+  [CODEC_GZIP]: { batch: 250, repack: 1.7, check: 0.5 },
+  [CODEC_SNAPPY]: { batch: 50, repack: 0.35, check: 0.15 },
+  [CODEC_LZ4]: { batch: 60, repack: 0.45, check: 0.2 },
+  [CODEC_ZSTD]: { batch: 150, repack: 0.5, check: 0.25 },
 }
 
 /** Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records. */

@@ -1,7 +1,7 @@
 // Decides where batches are repacked. That is most of the work in a restore of small batches, so worker threads do it.
-// Starting a thread takes time, so a small restore starts none.
+// Starting a thread takes time and memory, so a small restore starts none, and neither does one that only copies.
 import { Worker } from 'node:worker_threads'
-import { needsRepacking, type Repacked, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
+import { isCostlyToRepack, type Repacked, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
 import { viewAsBuffer } from '../../model/memory.ts'
 import { KIB, MIB } from '../../units.ts'
 import { countUsableCores, ThreadPool } from '../format/thread-pool.ts'
@@ -37,7 +37,7 @@ export const repackInThread = async (
   pool = bundledPool,
 ): Promise<Repacked> => {
   const inline = () => repackBatches(bytes, options)
-  const thread = bytes.length > MAX_INLINE_BYTES && needsRepacking(bytes, options) ? pool?.choose(threads) : null
+  const thread = bytes.length > MAX_INLINE_BYTES && isCostlyToRepack(bytes, options) ? pool?.choose(threads) : null
   if (!thread) return inline()
 
   // A message would copy all the memory of which the bytes are a part, unless that is shared.

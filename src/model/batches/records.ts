@@ -318,10 +318,7 @@ export const buildRecordBatch = ({ payload, ...header }: BatchHeader & { readonl
 }
 
 /** Completes a batch that has its records: without a producer id, with consecutive offsets and a correct checksum. */
-export const writeBatchHeader = (
-  batch: Buffer,
-  { codec, count, firstTimestamp, maxTimestamp }: BatchHeader,
-): Buffer => {
+const writeBatchHeader = (batch: Buffer, { codec, count, firstTimestamp, maxTimestamp }: BatchHeader): Buffer => {
   batch.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(batch.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
   batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.leaderEpoch)

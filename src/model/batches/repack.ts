@@ -70,21 +70,23 @@ const viewStoredLz4 = (bytes: Buffer, at: number, end: number): Buffer | null =>
     ? viewUncompressedLz4(bytes.subarray(at + FIELD.records, end))
     : null
 
+const isCompressed = (bytes: Buffer, at: number, end: number): boolean =>
+  (readAttributes(bytes, at) & BATCH_ATTRIBUTE.codec) !== 0 && viewStoredLz4(bytes, at, end) === null
+
 const goesUnchanged = (bytes: Buffer, at: number, end: number, options: RepackOptions): boolean => {
   const attributes = readAttributes(bytes, at)
   const isWorthMerging =
     Math.max(end - at, options.averageBatchBytes) < SMALL_BATCH_BYTES &&
-    (options.averageBatchBytes < TINY_BATCH_BYTES ||
-      (attributes & BATCH_ATTRIBUTE.codec) === 0 ||
-      viewStoredLz4(bytes, at, end) !== null)
+    (options.averageBatchBytes < TINY_BATCH_BYTES || !isCompressed(bytes, at, end))
   if (isWorthMerging || (attributes & BATCH_ATTRIBUTE.logAppendTime) !== 0) return false
   return isDense(bytes, at) && !hasLateRecords(bytes, at, options.toTime)
 }
 
-/** Tells whether some batch must be repacked, apart from one that is partly skipped. */
-export const needsRepacking = (bytes: Buffer, options: RepackOptions): boolean => {
+/** Tells whether repacking costs more than a copy: the batches are tiny, or some must be compressed again. */
+export const isCostlyToRepack = (bytes: Buffer, options: RepackOptions): boolean => {
+  if (options.averageBatchBytes < TINY_BATCH_BYTES) return true
   for (let at = 0, end = findBatchEnd(bytes, 0); end !== null; at = end, end = findBatchEnd(bytes, at))
-    if (!goesUnchanged(bytes, at, end, options)) return true
+    if (isCompressed(bytes, at, end) && !goesUnchanged(bytes, at, end, options)) return true
   return false
 }
 

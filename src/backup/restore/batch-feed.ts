@@ -4,6 +4,7 @@
 import { sumBy } from '../../collections.ts'
 import { findBatchEnd, measureCompleteBatches } from '../../model/batches/batch.ts'
 import { MERGED_BATCH_BYTES } from '../../model/batches/merger.ts'
+import { TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { buildFillerBatch } from '../../model/batches/rewrite.ts'
 import { freeBuffer } from '../../model/memory.ts'
 import { suppressUnhandledRejection } from '../../ports/async.ts'
@@ -43,16 +44,24 @@ export interface BatchFeed {
  * 1 MiB, which would be wasteful when thousands of small partitions are open at once.
  */
 const MAX_COPIED_SEGMENT_BYTES = MIB / 4
+/** Uncompressed records grow a little when they are merged. A slice of this size still fits into one merged batch. */
+const SLICE_BYTES = MERGED_BATCH_BYTES - 32 * KIB
+/** Tiny batches go to a thread, and larger slices need fewer messages. */
+const TINY_SLICE_BYTES = 2 * SLICE_BYTES
 /** The least memory that kdr counts for a partition that is being loaded. This limits how many are loaded at once. */
 const MIN_FEED_BYTES = 64 * KIB
+/** With more, too few partitions with large segments would be open to keep the threads busy. */
+const MAX_THREAD_SHARE_BYTES = 4 * MIB
 
 /**
  * Returns the most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is
- * already read. Up to two repacked slices come on top.
+ * already read. A feed of tiny batches counts up to twice, which leaves memory for the threads that repack them.
  */
-export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment' | 'bytes'>): number => {
+export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment' | 'bytes' | 'batches'>): number => {
   const largest = Math.max(stored.largestSegment, Math.min(stored.bytes, MAX_COPIED_SEGMENT_BYTES))
-  return Math.max(MIN_FEED_BYTES, 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest))
+  const segments = 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest)
+  const forThreads = stored.bytes < stored.batches * TINY_BATCH_BYTES ? Math.min(segments, MAX_THREAD_SHARE_BYTES) : 0
+  return Math.max(MIN_FEED_BYTES, segments + forThreads)
 }
 
 /**
@@ -93,13 +102,10 @@ const readSegmentRun = async (run: readonly StoredSegment[], signal: AbortSignal
   return { bytes: pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces), release: () => {} }
 }
 
-/** Uncompressed records grow a little when they are merged. A slice of this size still fits into two merged batches. */
-const SLICE_BYTES = 2 * MERGED_BATCH_BYTES - 64 * KIB
-
 /** Cuts a segment into slices of whole batches. A batch that is larger than a slice gets its own. */
-function* sliceBatches(bytes: Buffer): Generator<Buffer> {
+function* sliceBatches(bytes: Buffer, sliceBytes: number): Generator<Buffer> {
   for (let at = 0, firstEnd = findBatchEnd(bytes, 0); firstEnd !== null; firstEnd = findBatchEnd(bytes, at)) {
-    const end = Math.max(firstEnd, at + measureCompleteBatches(bytes.subarray(at, at + SLICE_BYTES)))
+    const end = Math.max(firstEnd, at + measureCompleteBatches(bytes.subarray(at, at + sliceBytes)))
     yield bytes.subarray(at, end)
     at = end
   }
@@ -129,15 +135,17 @@ async function* prepareSlices(
     const nextRun = runs[index + 1]
     ahead = undefined
 
+    const averageBatchBytes = computeAverageBatchBytes(run)
     // Each slice uses the segment's memory until it is repacked, and each unchanged batch until it is acknowledged.
-    const slices = [...sliceBatches(content.bytes)]
+    const slices = [
+      ...sliceBatches(content.bytes, averageBatchBytes < TINY_BATCH_BYTES ? TINY_SLICE_BYTES : SLICE_BYTES),
+    ]
     let users = slices.length
     const release = (): void => {
       users -= 1
       if (users === 0) content.release()
     }
 
-    const averageBatchBytes = computeAverageBatchBytes(run)
     for (const slice of slices) {
       const repacked = await repackInThread(slice, { averageBatchBytes, skip, toTime }, threads)
       skip = repacked.skip

@@ -8,7 +8,7 @@ import { makeStoredRecord } from '../../../helpers/batches.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 
 const SEGMENTS = 4
-/** With 1 KB each, they make three slices. */
+/** With 1 KB each, they make several slices. */
 const RECORDS = 2100
 
 it.each([

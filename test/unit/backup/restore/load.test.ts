@@ -41,7 +41,8 @@ const batchOf = (records: number, value: string): Buffer =>
 const storedWith = (
   segments: readonly (readonly Buffer[])[],
   held = { now: 0, most: 0 },
-): Pick<StoredPartition, 'segments' | 'largestSegment' | 'bytes'> => ({
+): Pick<StoredPartition, 'segments' | 'largestSegment' | 'bytes' | 'batches'> => ({
+  batches: segments.flat().length,
   bytes: Buffer.concat(segments.flat()).length,
   largestSegment: Math.max(...segments.map((batches) => Buffer.concat(batches).length)),
   segments: segments.map((batches) => {

@@ -83,6 +83,8 @@ export const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
 const require = createRequire(import.meta.url)
 
 const ZSTD_MAGIC = 0xfd2fb528
+/** A frame with this flag has the size of its content in place of a window. */
+const ZSTD_SINGLE_SEGMENT = 0x20
 /** The limit of zstd itself without other options (ZSTD_WINDOWLOG_LIMIT_DEFAULT). */
 const MAX_ZSTD_WINDOW_BYTES = 2 ** 27
 
@@ -104,7 +106,7 @@ const parseZstdHeader = (
   if (frame.length < 6) throw zstdFrameError('is incomplete')
   if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
   const flags = frame.readUInt8(4)
-  const isSingleSegment = (flags & 0x20) !== 0
+  const isSingleSegment = (flags & ZSTD_SINGLE_SEGMENT) !== 0
   const idBytes = [0, 1, 2, 4][flags & 3] ?? 0
   const sizeBytes = [isSingleSegment ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
   const sizeAt = (isSingleSegment ? 5 : 6) + idBytes
@@ -131,6 +133,18 @@ const findZstdFrameEnd = (frame: Buffer, from: number, hasChecksum: boolean): nu
   return at + (hasChecksum ? 4 : 0)
 }
 
+const ZSTD_WINDOW_AT = 5
+/** The descriptor of a window of 128 KiB, which is the most content that one block has. */
+const ZSTD_BLOCK_WINDOW = 7 << 3
+
+/** Producers ask for a window of megabytes even for a few records. A frame with a single block cannot use it. */
+const shrinkZstdWindow = (frame: Buffer, headerEnd: number): Buffer => {
+  const hasWindow = (frame.readUInt8(4) & ZSTD_SINGLE_SEGMENT) === 0
+  const hasOneBlock = (frame.readUInt8(headerEnd) & 1) === 1
+  if (!hasWindow || !hasOneBlock || frame.readUInt8(ZSTD_WINDOW_AT) <= ZSTD_BLOCK_WINDOW) return frame
+  return Buffer.from(frame).fill(ZSTD_BLOCK_WINDOW, ZSTD_WINDOW_AT, ZSTD_WINDOW_AT + 1)
+}
+
 /** The content of a single frame. Throws RangeError if it is larger than `limit`, and other errors for damage. */
 export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
   const { window, end, hasChecksum } = parseZstdHeader(content)
@@ -145,7 +159,7 @@ export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
     if (length > limit) throw new RangeError(`the content is larger than ${limit} bytes`)
     parts.push(part)
   })
-  stream.push(content, true)
+  stream.push(shrinkZstdWindow(content, end), true)
   return Buffer.concat(parts)
 }
 

@@ -60,8 +60,10 @@ const ifSame = (topic: LedgerTopic, other: LedgerTopic | undefined) =>
 const lookAround = ({ ledger, points, chainStarts }: History, time: number) => {
   const getState = (when = -1): LedgerState => ledger.findLast(({ at }) => at <= when)?.state ?? new Map()
   const chainStart = chainStarts.findLast((at) => at <= time) ?? Infinity
-  const earlier = points.findLast(({ at }) => at <= time && at >= chainStart)
   const later = points.find(({ at }) => at > time)
+  // The store does not show when a pruned chain began. So the chain before it may have ended before the moment.
+  const isNextChainPruned = chainStarts.some((at) => at > time && at < (later?.at ?? 0))
+  const earlier = isNextChainPruned ? undefined : points.findLast(({ at }) => at <= time && at >= chainStart)
   const between = ledger.filter(({ at }) => at > (earlier?.at ?? 0) && at <= (later?.at ?? Infinity))
   return {
     moment: getState(time),

@@ -127,6 +127,12 @@ describe('the translation of group offsets for a mirrored log with random mirror
       const losesCopies = given.compacted || given.expired > 0
       fc.pre(!(given.shuffled && losesCopies && (given.equal || given.runs.length > 0)))
       const { log, copy, toOffset, save, place, link } = playStory(given)
+      // A limit that the manual states: the first copy of the group's last record has expired, and a restarted mirror
+      // has copied it again without catching up. kdr then finds that second copy, which follows unread records.
+      const lastRead = log.read().findLast(({ offset }) => offset < toOffset(given.commits.at(-1) ?? 0))
+      const ids = copy.read().flatMap(({ id }) => id ?? [])
+      const hasExpired = copy.entries.slice(0, copy.start).some((entry) => lastRead && entry?.id === lastRead.id)
+      fc.pre(!(hasExpired && (ids.at(-1) ?? 0) < Math.max(...ids)))
       for (const share of given.commits) await save(toOffset(share))
       const { positions } = isPlanned
         ? await findGroupPositions(link, { bookmarks: await takeBookmarks(link, NO_ABORT) }, NO_ABORT)

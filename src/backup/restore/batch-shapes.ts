@@ -86,7 +86,10 @@ const readSample = async (stored: StoredSegment | undefined, signal: AbortSignal
   return sample
 }
 
-/** Returns the shape of each topic that has records. A topic without a sample gets the codec of the largest with one. */
+/**
+ * Returns the shape of each topic that has records. A small topic gets the codec of the largest. A topic whose sample
+ * cannot be read counts as gzip, the slowest codec, so that a failed read does not shorten the forecast.
+ */
 export const readBatchShapes = async (
   stored: readonly StoredPartition[],
   signal: AbortSignal,
@@ -101,12 +104,14 @@ export const readBatchShapes = async (
   const samples = await mapConcurrently(large, SAMPLE_CONCURRENCY, ({ partitions }) =>
     readSample(chooseSegment(partitions), signal),
   )
-  const usual = samples.find((sample) => sample !== null) ?? { codec: 0, expansion: 1 }
+  const unread = { codec: CODEC_GZIP, expansion: Math.max(1, ...samples.map((sample) => sample?.expansion ?? 1)) }
+  const codecs = samples.map((sample) => sample ?? unread)
+  const usual = codecs[0] ?? { codec: 0, expansion: 1 }
 
   return new Map(
     topics.map(({ topic, partitions, bytes }, at) => {
       const batches = sumBy(partitions, (each) => each.batches)
-      const { codec, expansion } = samples[at] ?? usual
+      const { codec, expansion } = codecs[at] ?? usual
       const isRepacked = samples[at]?.isRepacked === true || bytes < batches * TINY_BATCH_BYTES
       const records = sumBy(partitions, (each) => each.records)
       return [topic, { bytes, batches, records, codec, expansion, isRepacked }]

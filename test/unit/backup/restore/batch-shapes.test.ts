@@ -34,13 +34,21 @@ it('samples the codec of each large topic once, and gives the others that of the
     makePartition('small', 1e6, [], reads),
     makePartition('mixed', 2e9, [...makeTinyBatches(9, 0), ...makeTinyBatches(3, CODEC_LZ4)], reads),
     makePartition('largest', 3e9, makeTinyBatches(9, CODEC_GZIP), reads),
-    makePartition('damaged', 1e9, [Buffer.alloc(99, 7)]),
   ]
   await readBatchShapes(stored, NO_ABORT)
   const shapes = await readBatchShapes(stored, NO_ABORT)
   expect(reads).toEqual(['largest', 'mixed'])
-  expect(stored.map(({ topic }) => shapes.get(topic)?.codec)).toEqual([CODEC_GZIP, CODEC_LZ4, CODEC_GZIP, CODEC_GZIP])
+  expect(stored.map(({ topic }) => shapes.get(topic)?.codec)).toEqual([CODEC_GZIP, CODEC_LZ4, CODEC_GZIP])
   expect(shapes.get('largest')).toMatchObject({ batches: 7.5e6, records: 15e6, isRepacked: true })
+})
+
+it('takes the slowest codec for a topic whose sample cannot be read', async () => {
+  const stored = [
+    makePartition('largest', 3e9, makeTinyBatches(9, 0)),
+    makePartition('damaged', 1e9, [Buffer.alloc(99, 7)]),
+  ]
+  const shapes = await readBatchShapes(stored, NO_ABORT)
+  expect(stored.map(({ topic }) => shapes.get(topic)?.codec)).toEqual([0, CODEC_GZIP])
 })
 
 const SHAPE = { bytes: 400, batches: 1, records: 2, codec: CODEC_LZ4, expansion: 1.5, isRepacked: true }

@@ -128,21 +128,12 @@ export interface ChainCosts {
   readonly needs: readonly PartitionSpaceNeed[]
 }
 
-/**
- * Returns the costs of restoring a chain into an empty cluster: all topics, or those that match `globs`. Reads one
- * segment of each large topic.
- */
-export const measureChainCosts = async (
-  archives: readonly RestoreArchive[],
-  signal: AbortSignal,
-  globs: readonly string[] = [],
-): Promise<ChainCosts> => {
+const listChainCosts = async (archives: readonly RestoreArchive[], globs: readonly string[], signal: AbortSignal) => {
   const backedUpTopics = (await archives.at(-1)?.metadata(signal))?.topics ?? []
   const { topics } = selectTopicsToRestore(backedUpTopics, { topics: globs, topicPrefix: null })
   const factors = new Map(topics.map(({ source }) => [source.name, source.replicationFactor]))
   const { deleted } = await applyLogStarts(archives, new Set(factors.keys()), { toTime: null }, signal)
   const partitions = listStoredPartitions(archives, [...factors.keys()])
-  const shapes = await readBatchShapes(partitions, signal)
   const costs = partitions.map((stored): PartitionCost => {
     const base = computePreservedBaseOffset(stored, stored.records) ?? 0n
     return {
@@ -155,5 +146,22 @@ export const measureChainCosts = async (
       replaced: false,
     }
   })
-  return { work: sumRestoreWork(costs, deleted?.bytes ?? 0, shapes), needs: costs.map(toSpaceNeed) }
+  return { partitions, costs, expiredBytes: deleted?.bytes ?? 0 }
+}
+
+/** Returns the disk space that a chain needs in an empty cluster: for the topics that match `globs`, or for all. */
+export const listChainSpaceNeeds = async (
+  archives: readonly RestoreArchive[],
+  globs: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly PartitionSpaceNeed[]> => (await listChainCosts(archives, globs, signal)).costs.map(toSpaceNeed)
+
+/** Returns the costs of restoring a whole chain into an empty cluster. Reads one segment of each large topic. */
+export const measureChainCosts = async (
+  archives: readonly RestoreArchive[],
+  signal: AbortSignal,
+): Promise<ChainCosts> => {
+  const { partitions, costs, expiredBytes } = await listChainCosts(archives, [], signal)
+  const shapes = await readBatchShapes(partitions, signal)
+  return { work: sumRestoreWork(costs, expiredBytes, shapes), needs: costs.map(toSpaceNeed) }
 }

@@ -10,7 +10,7 @@
 // The drill never connects to the real cluster. It reads only the settings of its backup store.
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
 import { tryKeys } from '../../../../backup/read/try-keys.ts'
-import { measureChainCosts } from '../../../../backup/restore/costs.ts'
+import { listChainSpaceNeeds } from '../../../../backup/restore/costs.ts'
 import type { ArchiveSource, RestoreArchive } from '../../../../backup/restore/options.ts'
 import { listStoredPartitions } from '../../../../backup/restore/stored-partitions.ts'
 import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../../../backup/topic-selection.ts'
@@ -83,7 +83,7 @@ const openDrillBackup = async (
     )
 
   const isWhole = globs.length === 0 && listTopicsLeftOutOfBackup(newest.manifest).length === 0
-  const { needs } = await measureChainCosts(archives, signal, globs)
+  const needs = await listChainSpaceNeeds(archives, globs, signal)
   return {
     name,
     archives,

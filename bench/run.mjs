@@ -134,7 +134,10 @@ const measureRows = async (machine, { sizes, rows }) => {
     const about = { ...row, partitions, target: row.target(partitions) }
     console.error(`${row.what}${partitions === undefined ? '' : `, ${partitions} partitions`}`)
     try {
-      done.push({ ...about, ...(await row.run(machine, await lab)) })
+      const figures = await row.run(machine, await lab)
+      // Some rows subtract the start of kdr, and a negative ratio would be within every limit.
+      if (figures.theirs <= 0) throw new Error('the compared work is smaller than the noise: use more records')
+      done.push({ ...about, ...figures })
     } catch (error) {
       done.push({ ...about, why: error.message })
     }

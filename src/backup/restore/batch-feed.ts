@@ -55,13 +55,15 @@ const MAX_THREAD_SHARE_BYTES = 4 * MIB
 
 /**
  * Returns the most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is
- * already read. A feed of tiny batches counts up to twice, which leaves memory for the threads that repack them.
+ * already read, and the next slice is repacked. A feed of tiny batches counts more, which leaves memory for the threads
+ * that repack them.
  */
 export const estimateFeedMemory = (stored: Pick<StoredPartition, 'largestSegment' | 'bytes' | 'batches'>): number => {
   const largest = Math.max(stored.largestSegment, Math.min(stored.bytes, MAX_COPIED_SEGMENT_BYTES))
   const segments = 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest)
   const forThreads = stored.bytes < stored.batches * TINY_BATCH_BYTES ? Math.min(segments, MAX_THREAD_SHARE_BYTES) : 0
-  return Math.max(MIN_FEED_BYTES, segments + forThreads)
+  const slices = Math.min(stored.bytes, 2 * SLICE_BYTES)
+  return Math.max(MIN_FEED_BYTES, segments + slices + forThreads)
 }
 
 /**

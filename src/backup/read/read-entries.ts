@@ -3,7 +3,7 @@
 // adds it.
 //
 // Each entry is stored as a gzip member of its own, and the archive's manifest gives its position, size and SHA-256.
-import { AlignedBufferPool, freeBuffer, type Slab, SlabPool } from '../../model/memory.ts'
+import { AlignedBufferPool, freeBuffer, limitHeapGrowth, type Slab, SlabPool } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { KIB, MIB } from '../../units.ts'
 import { decompressSegment } from '../format/compression.ts'
@@ -190,10 +190,12 @@ export const openEntryReader = (
     { part, offset, length }: ManifestEntry,
     signal: AbortSignal,
     work: (member: Buffer) => Promise<T>,
-  ): Promise<T> =>
-    readBuffers.withBuffer(length + PAGE_PADDING_BYTES, async (memory) =>
+  ): Promise<T> => {
+    if (length > MIB) limitHeapGrowth()
+    return readBuffers.withBuffer(length + PAGE_PADDING_BYTES, async (memory) =>
       work(await read(toPartFileName(manifest.name, part), { start: offset, end: offset + length }, signal, memory)),
     )
+  }
 
   const readRaw = async (entry: ManifestEntry, signal: AbortSignal): Promise<BorrowedBuffer> =>
     withMember(entry, signal, async (member) => {

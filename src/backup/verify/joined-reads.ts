@@ -5,11 +5,10 @@ import { AlignedBufferPool } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 
-/**
- * The most bytes to read with one request. Two full entries of records (about 4 MiB each) exceed it, so those are read
- * by themselves, which saves a copy.
- */
+/** The most bytes to read with one request. */
 const MAX_JOINED_BYTES = 6 * MIB
+/** A larger entry is read by itself. Joining it would save little time, and cost a copy and a second buffer. */
+const MAX_JOINED_ENTRY_BYTES = MIB
 
 const joinedBuffers = new AlignedBufferPool(32 * MIB, MIB)
 
@@ -17,12 +16,15 @@ export interface FileRange extends ByteRange {
   readonly file: string
 }
 
-/** Groups ranges that follow each other without a gap. */
+const isSmall = ({ start, end }: ByteRange): boolean => end - start <= MAX_JOINED_ENTRY_BYTES
+
+/** Groups small ranges that follow each other without a gap. */
 export function* joinAdjacentRanges<T extends FileRange>(ranges: Iterable<T>): Generator<readonly [T, ...T[]]> {
   let run: [T, ...T[]] | null = null
   for (const range of ranges) {
     const follows = run?.[0].file === range.file && run.at(-1)?.end === range.start
-    if (run !== null && follows && range.end - run[0].start <= MAX_JOINED_BYTES) run.push(range)
+    if (run !== null && follows && isSmall(run[0]) && isSmall(range) && range.end - run[0].start <= MAX_JOINED_BYTES)
+      run.push(range)
     else {
       if (run !== null) yield run
       run = [range]

@@ -116,7 +116,7 @@ describe('verifying a backup with several workers', () => {
     await damage()
     const single = mergeVerifyFindings([await find(level, SINGLE_VERIFY_SHARD)], level)
     expect(single.outcome, JSON.stringify(single.problems)).toBe(outcome)
-    for (const of of [2, 3, 40]) expect(mergeVerifyFindings(await sharesOf(level, of), level)).toEqual(single)
+    for (const workers of [2, 3, 40]) expect(mergeVerifyFindings(await sharesOf(level, workers), level)).toEqual(single)
   })
 
   it('gives the same result as a single process for a damaged file of consumer groups', async () => {
@@ -127,7 +127,8 @@ describe('verifying a backup with several workers', () => {
       outcome: 'corrupt',
       problems: [{ where: expect.stringContaining(METADATA_ENTRY_PATHS.groups) }],
     })
-    for (const of of [2, 3]) expect(mergeVerifyFindings(await sharesOf('record', of), 'record')).toEqual(single)
+    for (const workers of [2, 3])
+      expect(mergeVerifyFindings(await sharesOf('record', workers), 'record')).toEqual(single)
   })
 
   it('checks every record of a chain, while each worker reads only part of it', async () => {

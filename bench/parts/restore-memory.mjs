@@ -7,16 +7,15 @@ import { produce, RECORDS, restoreLatest } from '../records.mjs'
 const SHAPES = [
   { partitions: 48, codec: 'lz4', size: 1024, batch: 16_384, records: RECORDS },
   { partitions: 300, codec: 'none', size: 100, batch: 16_384, records: 4 * RECORDS },
-  // kdr decodes such batches, and compresses them together. That takes threads, so they have the limit of
-  // `shapes-scale`.
-  { partitions: 300, codec: 'lz4', size: 100, batch: 2048, records: 2 * RECORDS, most: 450 },
+  // kdr decodes such batches, and compresses them together.
+  { partitions: 300, codec: 'lz4', size: 100, batch: 2048, records: 2 * RECORDS },
 ]
 
-export const restoreMemory = SHAPES.map(({ partitions, codec, most = 300, ...shape }, at) => ({
+export const restoreMemory = SHAPES.map(({ partitions, codec, ...shape }, at) => ({
   what: `Peak memory of a restore: ${partitions} partitions, records of ${shape.size} bytes, batches of ${shape.batch / 1024} KiB, ${codec}`,
   lab: 'once',
   unit: 'MiB',
-  target: () => most,
+  target: () => 300,
   run: async (machine, lab) => {
     const topic = `shape-${at}`
     const store = path.join(machine.home, topic)

@@ -136,7 +136,8 @@ const measureRows = async (machine, { sizes, rows }) => {
     try {
       const figures = await row.run(machine, await lab)
       // Some rows subtract the start of kdr, and a negative ratio would be within every limit.
-      if (figures.theirs <= 0) throw new Error('the compared work is smaller than the noise: use more records')
+      if (figures.theirs <= 0 || figures.ours / figures.theirs < 0)
+        throw new Error('the compared work is smaller than the noise: use more records')
       done.push({ ...about, ...figures })
     } catch (error) {
       done.push({ ...about, why: error.message })

@@ -94,6 +94,8 @@ const measureLoad = ({ run, lines }: RunSummary, options: RestoreOptions, plan: 
   // The plan of an older kdr has no forecast, and its rate says nothing about this one.
   const bytes = Math.round((plan.forecast?.bytes ?? 0) * share)
   if (options.bytesPerSecond !== null || !(share >= MIN_LOADED_SHARE && bytes > 0)) return null
+  // With a weight that is too high, the rate would make later forecasts too short.
+  if (plan.forecast?.isWeightGuessed) return null
   return {
     run,
     at: lines.at(-1)?.at ?? '',

@@ -31,6 +31,8 @@ export interface BatchShape extends CodecSample {
   readonly bytes: number
   readonly batches: number
   readonly records: number
+  /** Whether the sample that should show the codec could not be read. */
+  readonly isGuessed: boolean
 }
 
 const MIN_SAMPLED_TOPIC_BYTES = 8 * MIB
@@ -114,7 +116,8 @@ export const readBatchShapes = async (
       const { codec, expansion } = codecs[at] ?? usual
       const isRepacked = samples[at]?.isRepacked === true || bytes < batches * TINY_BATCH_BYTES
       const records = sumBy(partitions, (each) => each.records)
-      return [topic, { bytes, batches, records, codec, expansion, isRepacked }]
+      const isGuessed = (codecs[at] ?? usual) === unread
+      return [topic, { bytes, batches, records, codec, expansion, isRepacked, isGuessed }]
     }),
   )
 }

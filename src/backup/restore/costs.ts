@@ -52,6 +52,7 @@ const sumRestoreWork = (
   return {
     bytes: sumBytes(costs),
     weight: weightedBytes === 0 ? 1 : roundWeight(weightedBytes / sumBytes(costs)),
+    isWeightGuessed: topics.some(({ topic }) => shapes?.get(topic)?.isGuessed),
     filledOffsets: sumBy(costs, ({ filledOffsets }) => filledOffsets),
     expiredBytes: Math.min(expiredBytes, sumBytes(costs)),
     largestTopics: topics.sort((a, b) => b.bytes - a.bytes),

@@ -23,6 +23,8 @@ export interface RestoreWork {
   readonly bytes: number
   /** How many times as long these bytes take as large, uncompressed records: see batch-shapes.ts. */
   readonly weight: number
+  /** Whether a sample of the records could not be read, so that the weight assumes the slowest codec. */
+  readonly isWeightGuessed: boolean
   /** The empty records that give the first record of each partition its old offset. */
   readonly filledOffsets: number
   /** The part of `bytes` that --retained-only would leave out. */
@@ -151,11 +153,12 @@ export const describeForecastTime = (forecast: RestoreForecast): string => {
   const basis = forecast.isRateLimited
     ? 'the limit of --rate'
     : `measured on ${measured.at.slice(0, 10)}${scaled}${converted}`
+  const guess = forecast.isWeightGuessed ? '; this is a guess, because kdr could not read a sample of the records' : ''
   const by = workers === 1 && scaled === '' ? '' : ` by ${plural(workers, 'worker')}`
 
   return (
     `loading ${formatBytes(bytes)} takes about ${formatRoughSeconds(total)}: ${isMissed ? 'OVER' : 'within'} ${target} ` +
-    `(${formatBytes(bytesPerSecond)}/s${by}, ${basis})`
+    `(${formatBytes(bytesPerSecond)}/s${by}, ${basis})${guess}`
   )
 }
 

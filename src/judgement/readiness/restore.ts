@@ -32,6 +32,7 @@ const checkRestoreTime = ({ restore }: ReadinessFacts): ReadinessAnswer => {
   const text = describeForecastTime(forecast)
   if (missesTimeTarget(forecast))
     return failReadiness(text, `plan the flags of a complete loss: ${listForecastRemedies(forecast).join('; ')}`)
+  if (forecast.measured !== null && forecast.isWeightGuessed) return unknownReadiness(text, null, 'low')
   // `measured` is set if the forecast rests on a real restore. A mere estimate is a finding of low severity.
   if (forecast.measured !== null) return passReadiness(toEvidence(1, 'restore'), text)
   const fix = 'run a trial where a real restore would run, then delete its topics'

@@ -9,11 +9,13 @@ import type { RunDeps } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
+import { readRunSummary } from '../../../src/report/history.ts'
 import {
   listLocalRestoreRecords,
   listMeasuredLoads,
   listStoredRestoreRecords,
   storeRestoreRecord,
+  toRestoreRecord,
 } from '../../../src/report/restore-records.ts'
 import { buildRetentionRunbook } from '../../../src/scenarios/restore-retention.ts'
 import { days, seconds } from '../../../src/units.ts'
@@ -128,6 +130,11 @@ it('a rebuild applies the restore flags, and forecasts its duration in the first
   const { work } = await readRestoreFacts({ store: loss.store, keyring: null }, loss.name, [], NO_ABORT)
   const listLoads = (where: string) => listMeasuredLoads(listLocalRestoreRecords(loss.simulation.store, where))
   expect([listLoads('memory'), listLoads('another store')]).toMatchObject([[{ bytes: work.bytes, workers: 1 }], []])
+
+  // The same run measures nothing if its plan had to guess the codec.
+  const summary = readRunSummary(loss.simulation.store, listLoads('memory')[0]?.run ?? '')
+  const lines = JSON.parse(JSON.stringify(summary.lines), (key, value) => key === 'isWeightGuessed' || value)
+  expect(toRestoreRecord({ ...summary, lines }, 'memory')?.load).toBeNull()
 })
 
 it("kdr readiness and the recovery advise --retained-only if a backup chain is larger than the brokers' disks", async ({

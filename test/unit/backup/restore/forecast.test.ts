@@ -11,6 +11,7 @@ import { asKnown } from '../../../helpers/survey.ts'
 const WORK = {
   bytes: 5e12,
   weight: 1,
+  isWeightGuessed: false,
   filledOffsets: 1e11,
   expiredBytes: 2e12,
   largestTopics: [
@@ -78,6 +79,15 @@ it.each([
     )
   },
 )
+
+it('does not pass the check of the restore time on a guess', () => {
+  const work = { ...WORK, isWeightGuessed: true }
+  const restore = asKnown({ work, needs: [], forecast: forecastRestore(work, [{ ...TRIAL, seconds: 1 }], null) })
+  expect(findReadinessIssues(makeReadyFacts({ restore })).get('restore-time')).toMatchObject({
+    severity: 'low',
+    evidence: expect.stringContaining('this is a guess'),
+  })
+})
 
 const planPartitionAt = (first: bigint, freeBytes: number, isTopicRecovery = false) => {
   const empty = getStoredPartition(new PartitionMap([]), { topic: 'orders', partition: 0 })

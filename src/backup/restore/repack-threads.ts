@@ -5,6 +5,7 @@ import { isCostlyToRepack, type Repacked, type RepackOptions, repackBatches } fr
 import { viewAsBuffer } from '../../model/memory.ts'
 import { KIB, MIB } from '../../units.ts'
 import { countUsableCores, ThreadPool } from '../format/thread-pool.ts'
+import { MIN_TRIAL_BYTES } from './forecast.ts'
 
 /**
  * build.mjs sets this to the bundle of repack-thread-main.ts. The name has a hash, so an upgrade during a restore cannot
@@ -12,16 +13,20 @@ import { countUsableCores, ThreadPool } from '../format/thread-pool.ts'
  */
 declare const REPACK_THREAD_FILE: string | undefined
 
-/** A load gets one thread for each this many bytes, up to the number of cores. */
-const BYTES_PER_THREAD = 32 * MIB
-/** Each thread takes about 25 MiB of memory. */
+/** A smaller load gets no thread. */
+const MIN_THREADED_BYTES = 32 * MIB
+/** Each thread takes about 25 MiB of memory, and compiles the code again. */
 const MAX_THREADS = 4
+/** A load gets one thread for each this many bytes. So a trial that measures the rate has as many as any restore. */
+const BYTES_PER_THREAD = MIN_TRIAL_BYTES / MAX_THREADS
 /** Up to this size, the messages would cost the main thread more than the work. */
 const MAX_INLINE_BYTES = 16 * KIB
 
 /** Returns how many threads may repack the batches of a load. On a single core, a thread would only add work. */
-export const countRepackThreads = (loadBytes: number, cores = countUsableCores()): number =>
-  cores < 2 ? 0 : Math.min(MAX_THREADS, cores, Math.floor(loadBytes / BYTES_PER_THREAD))
+export const countRepackThreads = (loadBytes: number, cores = countUsableCores()): number => {
+  if (cores < 2 || loadBytes < MIN_THREADED_BYTES) return 0
+  return Math.min(MAX_THREADS, cores, Math.max(1, Math.floor(loadBytes / BYTES_PER_THREAD)))
+}
 
 export const openRepackPool = (file: URL): ThreadPool =>
   new ThreadPool(() => new Worker(file, { resourceLimits: { maxYoungGenerationSizeMb: 4 } }))

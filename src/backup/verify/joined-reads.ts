@@ -1,7 +1,7 @@
 // Reads neighbouring entries of a backup's archive with one request, to speed up a verification. Each entry is a gzip
 // member with a byte range of its own. An incremental backup has a small entry for each partition, and a request to a
 // bucket takes about as long for 50 KB as for a megabyte.
-import { AlignedBufferPool } from '../../model/memory.ts'
+import { AlignedBufferPool, limitHeapGrowth } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 
@@ -10,7 +10,8 @@ const MAX_JOINED_BYTES = 6 * MIB
 /** A larger entry is read by itself. Joining it would save little time, and cost a copy and a second buffer. */
 const MAX_JOINED_ENTRY_BYTES = MIB
 
-const joinedBuffers = new AlignedBufferPool(32 * MIB, MIB)
+/** A restore keeps this memory while it loads the records, so it has room for only three of the largest reads. */
+const joinedBuffers = new AlignedBufferPool(3 * MAX_JOINED_BYTES, MIB)
 
 export interface FileRange extends ByteRange {
   readonly file: string
@@ -56,6 +57,7 @@ export const createJoinedReader = (store: BackupStoreReader): JoinedReader => {
       if (run.length === 1) return work()
       const [{ file, start }, { end }] = [run[0], run.at(-1) as FileRange]
       const range = { file, start, end }
+      if (end - start > MIB) limitHeapGrowth()
       return joinedBuffers.withBuffer(end - start + PAGE_PADDING_BYTES, async (memory) => {
         loadedRanges.set(range, await store.read(file, { start, end }, signal, memory))
         await work().finally(() => loadedRanges.delete(range))

@@ -70,6 +70,9 @@ it('warns only if zstd batches are repacked on a Node that cannot write them', (
 
 it.each([
   [{}, 1e12, 4],
+  [{}, 500e6, 4],
+  [{}, 200e6, 1],
+  [{}, 50e6, 1],
   [{}, 1e6, 0],
   [{ 'cpu.max': 'max 100000\n' }, 1e12, 4],
   [{ 'cpu.max': '150000 100000\n' }, 1e12, 2],

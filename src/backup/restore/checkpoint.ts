@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
-import { type DecodedRecord, decodeRecordFrom, decodeRecords } from '../../model/batches/records.ts'
+import { copyRecord, type DecodedRecord, decodeRecordFrom, decodeRecords } from '../../model/batches/records.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -100,14 +100,6 @@ export const readBackupRecord = async (
   return null
 }
 
-/** Copies a record, so that it stays valid after the memory of its batch is freed. */
-const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
-  if (record === undefined) return null
-  const copyBytes = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
-  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: copyBytes(value) }))
-  return { ...record, key: copyBytes(record.key), value: copyBytes(record.value), headers }
-}
-
 const OUT_OF_RANGE_ERROR = 'OFFSET_OUT_OF_RANGE'
 
 const recordNotReadError = (partition: TopicPartition, offset: bigint, why: string): KdrError =>
@@ -137,7 +129,7 @@ export const readTargetRecord = async (
     for (const batch of walkBatches(fetched.batches)) {
       if (batch.control || batch.lastOffset < offset) continue
       const found = decodeRecordFrom(batch, offset)
-      if (found !== null) return found.offset === offset ? copyRecord(found) : null
+      if (found !== null) return found.offset === offset ? found : null
     }
     return null
   } finally {

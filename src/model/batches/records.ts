@@ -245,9 +245,18 @@ export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
   return records
 }
 
-/** Decodes only the first record at this offset or after it. Returns null if the batch has none. */
+/** Copies a record, so that it stays valid after the memory of its batch is freed. */
+export const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
+  if (record === undefined) return null
+  const copyBytes = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
+  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: copyBytes(value) }))
+  return { ...record, key: copyBytes(record.key), value: copyBytes(record.value), headers }
+}
+
+/** Returns a copy of the first record at this offset or after it, or null if the batch has none. Decodes no other. */
 export const decodeRecordFrom = (batch: BatchView, offset: bigint): DecodedRecord | null => {
-  const reader = new RecordReader(decompressRecords(batch.codec, batch.bytes.subarray(BATCH_FIELD_OFFSET.records)))
+  const content = decompressRecords(batch.codec, batch.bytes.subarray(BATCH_FIELD_OFFSET.records))
+  const reader = new RecordReader(content)
   const leastDelta = Number(offset - batch.baseOffset)
   try {
     for (let left = batch.count; left > 0; left -= 1) {
@@ -259,11 +268,13 @@ export const decodeRecordFrom = (batch: BatchView, offset: bigint): DecodedRecor
       const isFound = reader.number() >= leastDelta
       if (end < reader.at) throw new RangeError('the length of a record does not match its content')
       reader.at = isFound ? start : end
-      if (isFound) return readRecord(reader, batch)
+      if (isFound) return copyRecord(readRecord(reader, batch))
     }
     return null
   } catch (error) {
     throw error instanceof RangeError ? corruptBatchError(error.message, batch.baseOffset, error) : error
+  } finally {
+    if (content.buffer !== batch.bytes.buffer) freeBuffer(content)
   }
 }
 

@@ -52,7 +52,15 @@ it('takes the slowest codec for a topic whose sample cannot be read', async () =
   expect(stored.map(({ topic }) => shapes.get(topic)?.isGuessed)).toEqual([false, true])
 })
 
-const SHAPE = { bytes: 400, batches: 1, records: 2, codec: CODEC_LZ4, expansion: 1.5, isRepacked: true, isGuessed: false }
+const SHAPE = {
+  bytes: 400,
+  batches: 1,
+  records: 2,
+  codec: CODEC_LZ4,
+  expansion: 1.5,
+  isRepacked: true,
+  isGuessed: false,
+}
 
 it.each([{ batches: 2 }, { records: 4 }, { codec: CODEC_GZIP }, { expansion: 3 }])(
   'weighs the same bytes more with %o',

@@ -105,6 +105,16 @@ it('decodes one record of a batch as it does with all others', () => {
   )
 })
 
+it.each(FORMATS)('keeps a record and its large batch when it frees the content (codec $codec, case %#)', (format) => {
+  const value = Buffer.alloc(200_000, 'value')
+  const headers = [{ key: Buffer.from('name'), value }]
+  const records = [{ offset: 0n, timestamp: NOW, key: Buffer.from('key'), value, headers }]
+  const stored = build({ records, format, attribute: 0, hasGap: false })
+  const found = decodeRecordFrom([...walkBatches(stored)][0]!, 0n)
+  expect([found?.key, found?.value, found?.headers[0]?.value].map(String)).toEqual(['key', value, value].map(String))
+  expect(hasValidBatchCrc(stored)).toBe(true)
+})
+
 const damageArbitrary = fc.record({ batch: fc.nat(), at: fc.nat(), to: fc.nat(255), cut: fc.constantFrom(0, 0, 1, 7) })
 
 /** Returns null if `read` reports damage. */

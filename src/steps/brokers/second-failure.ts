@@ -21,6 +21,7 @@ import {
   type PreexistingProblems,
 } from '../../judgement/preexisting.ts'
 import { findMetadataLossProof, listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
+import { listRegistryRestarts } from '../../judgement/schema-registry.ts'
 import { adviseCures } from '../../judgement/starts/cures.ts'
 import { getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise } from '../../model/advice.ts'
@@ -168,7 +169,10 @@ const findNoBrokerLeft = (now: SurveyWith<'members'>, step: Step): WatchedFailur
 
 const findRegistryFailure = (now: SurveyWith<'members'>): WatchedFailure | null => {
   const lost = listNodesWithRole(now, 'schema-registry').find(staysDown)
-  return lost === undefined ? null : toNodeFailure(describeDownNode(lost), mayPlatformRetry(lost))
+  if (lost !== undefined) return toNodeFailure(describeDownNode(lost), mayPlatformRetry(lost))
+  // The restarts are over, and a resume repeats none. Only a new run can judge what another restart would erase.
+  const hung = listRegistryRestarts(now).find(({ instance }) => instance.hangs)
+  return hung === undefined ? null : asSecondFailure(toNodeFailure(`${hung.member.name}: ${hung.because}`, true))
 }
 
 /**

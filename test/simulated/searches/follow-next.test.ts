@@ -102,6 +102,10 @@ it.each([
   ['kraft', 'damage-leader-copy', 'fill-disk', 0],
   ['kraft', 'isr-apart', 'exhaust-files', 0],
   ['kraft', 'stop-registry', 'stop-controllers', 0],
+  ['kraft', 'stop-registry', 'hang-registry', 1],
+  ['kraft', 'stop-registry', 'hang-registry', 2],
+  ['kraft', 'stop-registry', 'kill-registry-reader', 1],
+  ['kraft', 'stop-registry', 'kill-registry-reader', 2],
   ['kraft', 'kill-controller', 'stop-controllers', 1],
   ['kraft', 'kill-controller', 'reformat-controllers', 1],
 ] as const)(

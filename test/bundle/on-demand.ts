@@ -36,7 +36,7 @@ export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'backup/shards/shard-files.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
-  'cli/run/store-evidence.ts',
+  'operations/diagnose/store-evidence.ts',
   'steps/checks/assess-loss.ts',
 ]
 

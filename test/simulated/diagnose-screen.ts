@@ -1,10 +1,11 @@
 // The screen of `kdr diagnose` for a simulated cluster, composed as the command composes it.
-import { adviseWithRun, findOpenRun } from '../../src/cli/commands/diagnose/open-run.ts'
+
 import { formatDiagnosis } from '../../src/cli/commands/diagnose/screen.ts'
-import { buildDiagnosisView, type DiagnosisView } from '../../src/cli/commands/diagnose/view.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
 import type { CommandSelection } from '../../src/model/kdr-command.ts'
 import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
+import { adviseWithRun, findOpenRun } from '../../src/operations/diagnose/open-run.ts'
+import { buildDiagnosisView, type DiagnosisView } from '../../src/operations/diagnose/view.ts'
 import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun } from './harness.ts'

@@ -6,6 +6,7 @@ import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
+import { diagnoseWithStore } from '../../operations/diagnose/evidence.ts'
 import type { RunOperator, RunSession } from '../../operations/ports.ts'
 import type { RunPlan } from '../../operations/requests.ts'
 import type { World } from '../../operations/world.ts'
@@ -39,7 +40,6 @@ import {
   parseGrants,
   readTypedCommand,
 } from './approval.ts'
-import { diagnoseWithStore } from './evidence.ts'
 import { watchClientImpact } from './impact.ts'
 import { openOwnSteps } from './own-steps.ts'
 import { buildTeamDeps, type ResumedRun } from './team-deps.ts'

@@ -1,7 +1,6 @@
 // If kdr finds no cause for a broker that does not replicate, the diagnosis and the run show the same evidence.
 import { describe, expect, it } from 'vitest'
 import { formatLog4jTime } from '../../../src/adapters/simulated/log-lines.ts'
-import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import { pickPlatformReader } from '../../../src/cli/wiring/port-halves.ts'
 import { createRedactor } from '../../../src/engine/redact.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -9,6 +8,7 @@ import { classifyFailure } from '../../../src/judgement/brokers/classify-failure
 import { spellCommands } from '../../../src/model/advice.ts'
 import { listAllPartitions } from '../../../src/model/facts.ts'
 import { DIAGNOSIS_ASPECTS, type Survey } from '../../../src/model/survey.ts'
+import { buildDiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import type { BrokerPing } from '../../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { partitionsScenario } from '../../../src/scenarios/partitions/index.ts'

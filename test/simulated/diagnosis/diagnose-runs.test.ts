@@ -1,11 +1,11 @@
 // What `kdr diagnose` advises while a run is under way, or has crashed or stopped. Each advised command is then run:
 // none may end at the lock.
 import { expect, it } from 'vitest'
-import { adviseWithRun, findOpenRun } from '../../../src/cli/commands/diagnose/open-run.ts'
-import type { DiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
-import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { adviseWithRun, findOpenRun } from '../../../src/operations/diagnose/open-run.ts'
+import type { DiagnosisView } from '../../../src/operations/diagnose/view.ts'
+import { buildDiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
 import { hours, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'

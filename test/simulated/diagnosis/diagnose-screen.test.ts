@@ -2,9 +2,9 @@
 // warnings is true of the simulation's own state. Of the pairs of faults, a test run plays every 20th, and
 // KDR_PAIRS=all every one.
 import { describe, expect, it } from 'vitest'
-import type { DiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import { compact, sumBy } from '../../../src/collections.ts'
 import { KdrError } from '../../../src/errors.ts'
+import type { DiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import { FAULTS_BY_PLATFORM, type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
 import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { seconds } from '../../../src/units.ts'

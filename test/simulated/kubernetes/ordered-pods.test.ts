@@ -1,11 +1,11 @@
 // An OrderedReady StatefulSet whose own order is safe, and a recreation that is cut off half-way.
 import { describe, expect, it } from 'vitest'
 import { updateStatefulSet } from '../../../src/adapters/simulated/lifecycle.ts'
-import { adviseWithRun, findOpenRun } from '../../../src/cli/commands/diagnose/open-run.ts'
 import { resolveClusterAddresses } from '../../../src/cli/wiring/cluster-addresses.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
+import { adviseWithRun, findOpenRun } from '../../../src/operations/diagnose/open-run.ts'
 import type { ChosenCluster } from '../../../src/operations/world.ts'
 import type { WorkloadWriter } from '../../../src/ports/platform.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'

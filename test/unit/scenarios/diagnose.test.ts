@@ -1,10 +1,10 @@
 // Every row of the diagnosis table, on clusters of all three kinds, and that not seeing is never health.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { buildDiagnosisView } from '../../../src/cli/commands/diagnose/view.ts'
 import { kdr, spellCommands } from '../../../src/model/advice.ts'
 import { unknown, unknownBecause } from '../../../src/model/known.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
+import { buildDiagnosisView } from '../../../src/operations/diagnose/view.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import {
   asKnown,

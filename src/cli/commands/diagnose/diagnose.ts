@@ -17,6 +17,8 @@ import { addSelection } from '../../../model/kdr-command.ts'
 import { valueForDisplay } from '../../../model/known.ts'
 import { formatLeftChange } from '../../../model/left-changes.ts'
 import { DIAGNOSIS_ASPECTS, type Diagnosis, isKafkaFailing, type Survey } from '../../../model/survey.ts'
+import { diagnoseWithStore, surveyForDiagnosis } from '../../../operations/diagnose/evidence.ts'
+import { buildDiagnosisView, type DiagnosisView } from '../../../operations/diagnose/view.ts'
 import type { World } from '../../../operations/world.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import { reportTrimmedReplicas } from '../../../steps/checks/old-records.ts'
@@ -26,14 +28,12 @@ import { CLUSTER_FLAGS, DEPLOYMENT_FLAG, parseIntervalFlag, STORE_FLAG, STREAMIN
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
-import { diagnoseWithStore, surveyForDiagnosis } from '../../run/evidence.ts'
 import { type RunHistoryWatch, watchRunHistory } from '../../run/team-history.ts'
 import { findPairOfCluster } from '../../wiring/pair.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { listDetachedVolumes } from './detached-volumes.ts'
 import { listIdentifiedNodes } from './nodes.ts'
 import { formatDiagnosis, formatVerdict } from './screen.ts'
-import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -184,7 +184,9 @@ const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
 const startMirrorDiagnosis = async (world: World, invocation: Invocation, signal: AbortSignal) => {
   const pair = await findPairOfCluster(invocation, world.name)
   if (pair === null) return null
-  const { diagnoseMirror, findLastBackupTime, glanceAtPairOf, isClusterDown } = await import('./mirror.ts')
+  const { diagnoseMirror, findLastBackupTime, glanceAtPairOf, isClusterDown } = await import(
+    '../../../operations/diagnose/mirror.ts'
+  )
   const { clock } = world.ports
   const glance = (await glanceAtPairOf(invocation, world.name, clock, signal)) ?? 'the pair is gone'
   return async (survey: Survey, diagnosis: Diagnosis) => {
@@ -235,8 +237,8 @@ export const diagnoseOnce = async (
       observeClients(world, surveying, diagnosing, previous, signal),
       diagnosing,
       readingHistory,
-      import('./open-run.ts'),
-      import('../../run/left-changes.ts'),
+      import('../../../operations/diagnose/open-run.ts'),
+      import('../../../operations/diagnose/left-changes.ts'),
       startMirrorDiagnosis(world, invocation, signal),
     ])
 

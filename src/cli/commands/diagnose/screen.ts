@@ -20,6 +20,7 @@ import {
 import { hasFacts } from '../../../model/facts.ts'
 import { spellCommand, splitOutsideCommands } from '../../../model/kdr-command.ts'
 import { type Diagnosis, type Incident, nameVerdict, type Survey } from '../../../model/survey.ts'
+import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
 import { formatDuration } from '../../../units.ts'
 import { formatLeftChanges } from '../../output/left-changes.ts'
 import { describeNextCommand, formatRepair, trimAroundCommand } from '../../output/next.ts'
@@ -35,7 +36,6 @@ import {
 import { layOutClientFindings } from './clients.ts'
 import { formatDetachedVolumes } from './detached-volumes.ts'
 import { describeIdentifiedNodes } from './nodes.ts'
-import type { DiagnosisView } from './view.ts'
 
 /** The rows for the diagnosis. A terminal of 24 rows needs the other two for the prompt and the header of --watch. */
 const SCREEN_ROWS = 22

@@ -32,6 +32,7 @@ import { advise, kdr, type Spelt, spellCommands } from '../../../model/advice.ts
 import { type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { isRunOfScenario } from '../../../model/run-id.ts'
 import { STANDARD_ASPECTS } from '../../../model/survey.ts'
+import { compareWithStore } from '../../../operations/diagnose/evidence.ts'
 import { readRestoreRecords } from '../../../operations/restore/records.ts'
 import type { World } from '../../../operations/world.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -46,7 +47,6 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { markAbandonedMove } from '../../run/abandoned-move.ts'
-import { compareWithStore } from '../../run/evidence.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import {
   chooseBackupStore,

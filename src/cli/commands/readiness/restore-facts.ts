@@ -10,13 +10,13 @@ import { compact, unique } from '../../../collections.ts'
 import { findUnfinishedRestore } from '../../../judgement/diagnosis/unfinished-restore.ts'
 import type { ReadinessFacts, RestoreFacts, SuspendedRetentionFacts } from '../../../judgement/readiness/check.ts'
 import type { Survey } from '../../../model/survey.ts'
+import { findResumableRestore } from '../../../operations/diagnose/open-run.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import type { KafkaReader } from '../../../ports/kafka.ts'
 import { listMeasuredLoads, type RestoreRecord } from '../../../report/restore-records.ts'
 import type { Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { openRunHistory } from '../../run/team-history.ts'
-import { findResumableRestore } from '../diagnose/open-run.ts'
 
 /** Estimates the costs and duration of restoring a backup. Throws the errors of the store and the key. */
 export const readRestoreFacts = async (

@@ -1,5 +1,8 @@
 // Finds what the unfinished and the abandoned runs of a cluster have left changed, for the diagnosis and the handover.
 
+import type { Invocation } from '../../cli/invocation.ts'
+import { readIncidentSources } from '../../cli/run/incident.ts'
+import { findPairOfCluster, openPair, selectPair } from '../../cli/wiring/pair.ts'
 import { groupBy } from '../../collections.ts'
 import { readAbandonAttempt } from '../../engine/abandonment.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
@@ -12,15 +15,12 @@ import type { DescribedChange, TemporaryChange } from '../../model/left-changes.
 import { isSameCluster } from '../../model/node.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
-import type { World } from '../../operations/world.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/history.ts'
 import type { SurveyTaker } from '../../survey/observe.ts'
 import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { type Millis, parseInstant } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
-import { readIncidentSources } from './incident.ts'
+import type { World } from '../world.ts'
 
 /** Reads the temporary changes of these runs, which are ordered newest first. What a finished run leaves is meant. */
 const readChangesOfRuns = (runs: readonly RunSummary[]) => {

@@ -1,19 +1,24 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { readHasUserRecords } from '../../backup/resets/records.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import { toResetTarget } from '../../cli/run/resets.ts'
+import {
+  chooseBackupStore,
+  loadDecryptionKeys,
+  openBackupStore,
+  withoutOutageWait,
+} from '../../cli/wiring/backup-store.ts'
 import { compact } from '../../collections.ts'
 import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
-import { findLostSchemas } from '../../operations/lost-schemas.ts'
-import { compareTopics } from '../../operations/resets/compare.ts'
-import type { World } from '../../operations/world.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { chooseBackupStore, loadDecryptionKeys, openBackupStore, withoutOutageWait } from '../wiring/backup-store.ts'
-import { toResetTarget } from './resets.ts'
+import { findLostSchemas } from '../lost-schemas.ts'
+import { compareTopics } from '../resets/compare.ts'
+import type { World } from '../world.ts'
 
 const SOURCE = 'backup store'
 

@@ -12,9 +12,9 @@ import {
   type ClientReport,
   EMPTY_CLIENT_REPORT,
   findVerdictFinding,
-} from '../../../judgement/diagnosis/client-findings.ts'
-import { type ClientImpact, computeClientImpact } from '../../../judgement/diagnosis/impact.ts'
-import type { LayoutPart } from '../../../message.ts'
+} from '../../judgement/diagnosis/client-findings.ts'
+import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/impact.ts'
+import type { LayoutPart } from '../../message.ts'
 import {
   type AdviceRecord,
   formatKdrCommand,
@@ -23,13 +23,13 @@ import {
   type Spelt,
   spellCommands,
   toAdviceRecord,
-} from '../../../model/advice.ts'
-import type { ClientView } from '../../../model/client-view.ts'
-import { addSelection, type CommandSelection } from '../../../model/kdr-command.ts'
-import type { DescribedChange } from '../../../model/left-changes.ts'
-import { type Diagnosis, nameNextCommand, type Survey } from '../../../model/survey.ts'
-import type { RunStore } from '../../../ports/run-store.ts'
-import type { Millis } from '../../../units.ts'
+} from '../../model/advice.ts'
+import type { ClientView } from '../../model/client-view.ts'
+import { addSelection, type CommandSelection } from '../../model/kdr-command.ts'
+import type { DescribedChange } from '../../model/left-changes.ts'
+import { type Diagnosis, nameNextCommand, type Survey } from '../../model/survey.ts'
+import type { RunStore } from '../../ports/run-store.ts'
+import type { Millis } from '../../units.ts'
 import type { OpenRun, RunAdvice } from './open-run.ts'
 
 interface DiagnosedCluster {

@@ -4,32 +4,27 @@
 //
 // A glance is a quick reading of the mirror's state on both clusters.
 
-import { listRestorableBackups } from '../../../backup/choose/history.ts'
-import { findNewestWholeBackup } from '../../../backup/choose/whole-cluster.ts'
-import { scanBackupStore } from '../../../backup/read/catalog.ts'
-import { compact, unique } from '../../../collections.ts'
-import { errorMessage, unlessAborted } from '../../../errors.ts'
-import { advise, asNext, kdr, kdrNext, type Message } from '../../../model/advice.ts'
-import { valueForDisplay } from '../../../model/known.ts'
-import type { ConfiguredObjectives } from '../../../model/objectives.ts'
-import { formatMoveCommand } from '../../../model/pair/move-command.ts'
-import type { PairSettings } from '../../../model/pair/pair.ts'
-import type { Diagnosis, Survey } from '../../../model/survey.ts'
-import { raceAbort } from '../../../ports/async.ts'
-import type { Clock } from '../../../ports/clock.ts'
-import { SCENARIOS } from '../../../scenarios/index.ts'
-import {
-  awaitsFailback,
-  getMirrorLagLimit,
-  glanceAtPair,
-  type MirrorGlance,
-} from '../../../survey/mirror/pair-state.ts'
-import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../../units.ts'
-import type { Invocation } from '../../invocation.ts'
-import { formatUtcTime } from '../../output/text.ts'
-import { markAbandonedMove } from '../../run/abandoned-move.ts'
-import { findBackupStore, withoutOutageWait, withStore } from '../../wiring/backup-store.ts'
-import { withPairOfCluster } from '../../wiring/pair.ts'
+import { listRestorableBackups } from '../../backup/choose/history.ts'
+import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import { formatUtcTime } from '../../cli/output/text.ts'
+import { markAbandonedMove } from '../../cli/run/abandoned-move.ts'
+import { findBackupStore, withoutOutageWait, withStore } from '../../cli/wiring/backup-store.ts'
+import { withPairOfCluster } from '../../cli/wiring/pair.ts'
+import { compact, unique } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { valueForDisplay } from '../../model/known.ts'
+import type { ConfiguredObjectives } from '../../model/objectives.ts'
+import { formatMoveCommand } from '../../model/pair/move-command.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
+import type { Diagnosis, Survey } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { SCENARIOS } from '../../scenarios/index.ts'
+import { awaitsFailback, getMirrorLagLimit, glanceAtPair, type MirrorGlance } from '../../survey/mirror/pair-state.ts'
+import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../units.ts'
 import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
 
 /** The timeout for each request to one cluster of the pair. */

@@ -3,28 +3,28 @@
 // This file also decides what an open run means for the next command: follow the run, resume it, or take over its lock.
 // The diagnosis must never advise a command that the lock would refuse.
 
-import { compact } from '../../../collections.ts'
-import { MAX_INCIDENT_IDLE_MS } from '../../../engine/incident.ts'
-import type { JournalLine } from '../../../engine/journal.ts'
-import { checkLeftChanges } from '../../../engine/left-changes/check.ts'
-import { readTemporaryChanges } from '../../../engine/left-changes/journal.ts'
-import { readAdvice } from '../../../engine/old-journals.ts'
-import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../../model/advice.ts'
-import { listLeftItems } from '../../../model/left-changes.ts'
-import { isSameCluster, type TargetIdentity } from '../../../model/node.ts'
-import { type Diagnosis, needsServerRepair, type Survey } from '../../../model/survey.ts'
-import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../../../operations/waiting-restore.ts'
-import type { RunLock, RunStore } from '../../../ports/run-store.ts'
-import { isResumable, listRecentRuns, type RunSummary, readRunSummary } from '../../../report/history.ts'
+import { compact } from '../../collections.ts'
+import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
+import type { JournalLine } from '../../engine/journal.ts'
+import { checkLeftChanges } from '../../engine/left-changes/check.ts'
+import { readTemporaryChanges } from '../../engine/left-changes/journal.ts'
+import { readAdvice } from '../../engine/old-journals.ts'
+import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
+import { listLeftItems } from '../../model/left-changes.ts'
+import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
+import { type Diagnosis, needsServerRepair, type Survey } from '../../model/survey.ts'
+import type { RunLock, RunStore } from '../../ports/run-store.ts'
+import { isResumable, listRecentRuns, type RunSummary, readRunSummary } from '../../report/history.ts'
 import {
   findActorOfJournalLine,
   getRunKind,
   hasObjectives,
   hasVerifiedRecovery,
   isLineType,
-} from '../../../report/journal-summary.ts'
-import { SCENARIOS } from '../../../scenarios/index.ts'
-import { formatDuration, type Instant, parseInstant } from '../../../units.ts'
+} from '../../report/journal-summary.ts'
+import { SCENARIOS } from '../../scenarios/index.ts'
+import { formatDuration, type Instant, parseInstant } from '../../units.ts'
+import { advisesServerRepair, findWaitingRestore, needsRunningServers } from '../waiting-restore.ts'
 
 /** The state of the cluster's lock: its holder, null if it is free, or `unreadable` if kdr could not tell. */
 export type LockReading = Awaited<ReturnType<RunLock['inspect']>> | 'unreadable'

@@ -1,16 +1,17 @@
 // Gathers the evidence by which `kdr diagnose`, `kdr recover` and `kdr verify` judge a cluster: a survey, and what the
 // backup store shows. They all use this file, so that they cannot disagree about missing data.
+
+import type { Invocation } from '../../cli/invocation.ts'
+import { findBackupStore } from '../../cli/wiring/backup-store.ts'
 import { listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import type { StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { isKnownAs, known } from '../../model/known.ts'
 import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
-import { takeSteadySurvey } from '../../operations/steady-survey.ts'
-import type { World } from '../../operations/world.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { type Millis, seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { findBackupStore } from '../wiring/backup-store.ts'
+import { takeSteadySurvey } from '../steady-survey.ts'
+import type { World } from '../world.ts'
 
 const VOLUMES_TIMEOUT_MS: Millis = seconds(3)
 

@@ -14,17 +14,7 @@ export const sightingSchema = v.object({
   ]),
 })
 
-export const brokerFindingSchema = v.object({
-  at: v.number(),
-  isStopped: v.boolean(),
-  location: v.nullable(sightingSchema.entries.location),
-  addresses: v.array(v.string()),
-})
-
-export const toClusterFilePrefix = (kind: string, clusterId: string): string =>
-  `surveys/${kind}_${clusterId.replace(/[^\w-]/g, '_')}.`
-
-const toPrefix = (clusterId: string): string => toClusterFilePrefix('location', clusterId)
+const toPrefix = (clusterId: string): string => `surveys/location_${clusterId.replace(/[^\w-]/g, '_')}.`
 
 /** Returns the latest location of a Kafka cluster, or null if its file is missing or damaged. */
 export const readSavedLocation = async (

@@ -118,7 +118,7 @@ export interface OperationPorts {
   openHistory(world: World): Promise<RunStore>
   /** Returns when a command last found this cluster healthy after a failure. */
   readHealthyAt(target: TargetIdentity): Promise<Instant | null>
-  /** Returns when the cluster of the backup was last alive, and what kdr has found of its brokers since. */
+  /** Returns when and where the cluster of the backup was last alive. */
   findStopEvidence(world: World, pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>): Promise<StopEvidence | undefined>
   /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
   findLastLocation(

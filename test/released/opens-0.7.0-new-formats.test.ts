@@ -1,15 +1,14 @@
 // The stored formats that 0.7.0 added, from one real broker with its own controller. After three backups, the first with
 // --topic, the broker came back on an empty disk, and the operator accepted that. A restore with --to-time followed. Then
 // the broker was killed while kdr protect ran.
-import { readFileSync, symlinkSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { readLastSeen } from '../../src/backup/last-seen.ts'
 import { judgeNotedLoss } from '../../src/backup/resets/noted-losses.ts'
 import { readAllNotes } from '../../src/backup/resets/notes.ts'
-import { readSavedStops } from '../../src/backup/saved-stops.ts'
-import { openFindings } from '../../src/cli/wiring/broker-findings.ts'
 import { resolveObjectives } from '../../src/config/objectives.ts'
 import { parseConfig } from '../../src/config/parse.ts'
 import { listLocalRestoreRecords, listMeasuredLoads } from '../../src/report/restore-records.ts'
@@ -39,13 +38,11 @@ it('reads which topics a backup with --topic has left out', async () => {
   expect(notes.filter(({ kind }) => kind === 'seen')).toMatchObject([{ topics: [{ name: 'payments' }] }])
 })
 
-it('reads when the broker was found stopped from the store and the state folder', async () => {
-  const { findings } = await readSavedStops(store, { id: 'kV7EaNWjkV2alJAz7_rXrA', name: 'prod' }, NO_ABORT)
-  expect(findings).toMatchObject([{ at: Date.parse('2027-01-02T03:12:15.732Z'), isStopped: true }])
-
-  symlinkSync('state', join(folder, 'kdr'))
-  const local = openFindings({ XDG_STATE_HOME: folder }, 'prod').read()
-  expect(local.map(({ isStopped }) => isStopped)).toEqual([false, true, true])
+it('takes the saved finding of a stopped broker for no sign of life', async () => {
+  const { at, addresses } = await readLastSeen(store, { id: 'kV7EaNWjkV2alJAz7_rXrA', name: 'prod' }, NO_ABORT)
+  expect(at).toBeGreaterThan(Date.parse('2027-01-02T03:11:23Z'))
+  expect(at).toBeLessThan(Date.parse('2027-01-02T03:12:15.732Z'))
+  expect(addresses).toHaveLength(1)
 })
 
 it("reads the weight of a restore's batches from its journal", () => {

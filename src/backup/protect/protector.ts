@@ -155,7 +155,6 @@ const protectUnderLease = async (
   const { ports, options, schedule } = setup
   const { signal } = stop
   let [isTidy, mayMaintain] = [false, false]
-  let [isFailing, isStopped] = [false, false]
 
   /** Checks that this process still has the lease, cleans up after killed backups if needed, and reads the store. */
   const checkStore = async (taskSignal: AbortSignal): Promise<void> => {
@@ -181,7 +180,7 @@ const protectUnderLease = async (
     const isStoreWorking = await attemptTask(status, 'store', checkStore, signal)
     // If the store has failed, an interrupted write may have left a file behind, so clean up again once it works.
     isTidy &&= isStoreWorking
-    isFailing = isStoreWorking && !(await attemptTask(status, 'backup', (own) => rounds.backUp(own), signal))
+    if (isStoreWorking) await attemptTask(status, 'backup', (taskSignal) => rounds.backUp(taskSignal), signal)
     mayMaintain = isStoreWorking && rounds.seesClusterData
   }
 
@@ -211,12 +210,7 @@ const protectUnderLease = async (
       (taskSignal) => opened.backUp(rounds.openedTopics, taskSignal),
       signal,
     )
-  const watchBrokers = async (): Promise<void> => {
-    if (setup.recordStop && rounds.clusterId && (isFailing || isStopped))
-      isStopped = await setup.recordStop(rounds.clusterId, isStopped, signal)
-  }
   await Promise.allSettled([
-    repeatEvery(ports.clock, schedule.every, watchBrokers, signal),
     repeatEvery(ports.clock, schedule.every, runRound, signal),
     repeatEvery(ports.clock, upkeepInterval, backUpOpened, signal),
     repeatMaintenance('survey', schedule.survey, async (taskSignal) =>

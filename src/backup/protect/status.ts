@@ -74,8 +74,6 @@ export interface ProtectSetup {
   /** This is null if the operator has not granted deletions. kdr then deletes nothing. */
   readonly deletions: ProtectDeletions | null
   takeSurvey(signal: AbortSignal): Promise<SavedSurvey>
-  /** Returns whether the platform shows every broker stopped, and saves that in the store if it has changed. */
-  readonly recordStop?: (clusterId: string, wasStopped: boolean, signal: AbortSignal) => Promise<boolean>
   /**
    * Opens a folder in the backup store as a store of its own, creates it if needed, and closes it after `use`. While
    * kdr protect is paused after a loss, it backs up the already restored topics there. Without this function, as in a

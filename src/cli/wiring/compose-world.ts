@@ -43,7 +43,6 @@ import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { questions } from '../questions.ts'
 import { createBootstrapRoute, mayAnyBrokerServe } from './bootstrap-route.ts'
-import { withBrokerFindings } from './broker-findings.ts'
 import {
   acceptsLogin,
   createClusterIdCheck,
@@ -293,12 +292,7 @@ export const composeWorld = async (
   } = shareNodeLists(
     {
       ...reader,
-      members: withSighting(
-        withBrokerFindings(reader.members, chosen, location, invocation),
-        chosen,
-        location,
-        invocation,
-      ),
+      members: withSighting(reader.members, chosen, location, invocation),
       identity: async (signal) => ({ ...(await reader.identity(signal)), ...omitUndefined({ location }) }),
       commands: withInputFiles(withCommandConfig(reader.commands, settings), join(resolveStateDir(env), 'commands')),
     },

@@ -1,12 +1,14 @@
 // Remembers where kdr has seen the brokers of a cluster, on this machine and in the backup store. A rebuild names that
-// place if it would deploy somewhere else. It is only a warning, so no failure here stops a command.
+// place if it would deploy somewhere else, and trusts only that place's stop times. No failure here stops a command.
 import * as v from 'valibot'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { createFileRunStore, openStateFiles } from '../../adapters/system/run-store.ts'
+import { readLastSeen } from '../../backup/last-seen.ts'
 import { readSavedLocation, sightingSchema, writeSavedLocation } from '../../backup/saved-location.ts'
 import { compact } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
 import { unlessAborted } from '../../errors.ts'
+import type { StopEvidence } from '../../model/broker-stop.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterSighting, type PlatformLocation, readRunLocation } from '../../model/location.ts'
 import type { ChosenCluster, World } from '../../operations/world.ts'
@@ -22,7 +24,7 @@ import { chooseStoreByLocation, withoutOutageWait, withStore } from './backup-st
 const openSightings = (env: Invocation['env']) => openStateFiles<unknown>(`${resolveStateDir(env)}/last-seen`)
 
 /** In a pod, the API server has the same internal address in most Kubernetes clusters. */
-export const isRecognisable = (location: PlatformLocation): boolean => 'engine' in location || location.context !== null
+const isRecognisable = (location: PlatformLocation): boolean => 'engine' in location || location.context !== null
 
 /** Wraps the list of a configured cluster's nodes, and records the location when a broker first runs in it. */
 export const withSighting = (
@@ -73,7 +75,7 @@ const listRecoveries = async (runs: RunStore, cluster: string): Promise<readonly
 }
 
 /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
-export const findLastSighting = async (
+const findLastSighting = async (
   invocation: Invocation,
   { name, ports, surveyTimeout }: World,
   { backup, backupOf }: Pick<RebuildOptions, 'backup' | 'backupOf'>,
@@ -97,3 +99,20 @@ export const findLastSighting = async (
 
 export const findLastLocation = async (...request: Parameters<typeof findLastSighting>) =>
   (await findLastSighting(...request))?.location
+
+/** Returns undefined if the store cannot show when the cluster was last alive. */
+export const findStopEvidence = async (
+  invocation: Invocation,
+  world: World,
+  pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>,
+): Promise<StopEvidence | undefined> => {
+  const [{ backup, backupOf: id }, { name }, { signal }] = [pinned, world, invocation.interruption]
+  if (!backup || !id) return undefined
+  const chosen = withoutOutageWait(chooseStoreByLocation(invocation, backup.store))
+  const saved = await withStore(chosen, (store) => readLastSeen(store, { id, name }, signal)).catch(
+    unlessAborted(signal, () => null),
+  )
+  if (saved === null) return undefined
+  const sighting = await findLastSighting(invocation, world, pinned)
+  return { lastSeen: { ...saved, at: Math.max(saved.at, sighting?.at ?? 0), location: sighting?.location ?? null } }
+}

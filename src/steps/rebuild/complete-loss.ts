@@ -59,7 +59,7 @@ interface CompleteLoss {
   readonly because: string
   /** The latest time at which the old cluster can have taken a record, in RFC 3339. */
   readonly before: string
-  /** Whether a record or a finding shows that every broker had stopped by then. */
+  /** Whether the platform's stop times show that every broker had stopped by then. */
   readonly isProven: boolean
 }
 

@@ -18,6 +18,7 @@ import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations } from '../harness.ts'
 import { backUpSimulation, dumpAllPartitions, dumpPartition } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
+import { reportStopTimes } from '../stop-times.ts'
 
 const MODES = ['zookeeper', 'kraft'] as const
 
@@ -267,14 +268,19 @@ describe('the recovery from a complete loss', () => {
     },
   )
 
-  it('ends the lost period at an earlier finding that every broker had stopped', async () => {
+  it.each([
+    ["ends the lost period at the platform's stop times", true, ['ok', [], undefined]],
+    ['gives the lost period as an upper bound without stop times', false, ['breached', ['rpo'], true]],
+  ])('%s', async (_, hasStopTimes, expected) => {
     const loss = await openLostCluster({ applications: [] })
     const { clock, endpoints: addresses } = loss.simulation
-    const finding = { at: clock.now(), isStopped: true, location: null, addresses }
+    if (hasStopTimes) reportStopTimes(loss.simulation.ports)
+    // The options of a run of 0.7.0 have such findings.
+    const findings = [{ at: clock.now(), isStopped: true, location: null, addresses }]
     await clock.sleep(3_600_000)
-    const stopEvidence = { lastSeen: { at: 0, location: null, addresses }, findings: [finding] }
+    const stopEvidence = { lastSeen: { at: 0, location: null, addresses }, findings }
     const { exit, verdict } = await executeRun(composeRebuild(loss, { applications: [], stopEvidence }).deps)
-    expect([exit, verdict.missedTargets, verdict.isLossUpperBound]).toEqual(['ok', [], undefined])
+    expect([exit, verdict.missedTargets, verdict.isLossUpperBound]).toEqual(expected)
   })
 
   it("goes ahead although one broker's disk cannot be read if --gone declares that broker lost", async () => {

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest'
 import { formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
+import { reportStopTimes } from '../stop-times.ts'
 
 const openCommandLine = useCommandLine()
 
@@ -10,12 +11,7 @@ it('begins with the stop of the broker, and includes a run that changed nothing'
   const { kdr, deploy } = openCommandLine()
   const { ports, faults } = deploy()
   await faults.inject('kill-broker', {}, NO_ABORT)
-  const [stoppedAt, { members }] = [ports.clock.now(), ports.platform]
-  const withStopTimes: typeof members = async (...args) =>
-    (await members(...args)).map((node) =>
-      node.state.known && node.state.value === 'stopped' ? { ...node, stoppedAt } : node,
-    )
-  Object.assign(ports.platform, { members: withStopTimes })
+  const stoppedAt = reportStopTimes(ports)
   await ports.clock.sleep(minutes(2))
   expect((await kdr('recover single-broker')).code).toBe(4)
   expect((await kdr('recover single-broker --allow restart,change')).code).toBe(0)

@@ -45,7 +45,6 @@ import {
 } from '../../wiring/backup-store.ts'
 import { parseClusterFlags } from '../../wiring/cluster-names.ts'
 import { listPairs, openPair, selectPair } from '../../wiring/pair.ts'
-import { createStopRecorder } from '../../wiring/stop-evidence.ts'
 import { inspectStateFolder, openLocalState, withWorld } from '../../wiring/world.ts'
 import {
   buildCreateOptions,
@@ -286,7 +285,6 @@ const protectWorld = async (
         schedule,
         keyring,
         deletions,
-        recordStop: createStopRecorder(world, store),
         takeSurvey: (signal) => captureSavedSurvey(world, signal),
         withFolder: async (name, use) => {
           const where = `${chosen.where.replace(/\/+$/, '')}/${name}`

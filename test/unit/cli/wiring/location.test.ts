@@ -8,13 +8,10 @@ import { systemClock } from '../../../../src/adapters/system/clock.ts'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { withClusterOfSummary } from '../../../../src/cli/run/team-history.ts'
 import { chooseBackupStore, openBackupStore } from '../../../../src/cli/wiring/backup-store.ts'
-import { withBrokerFindings } from '../../../../src/cli/wiring/broker-findings.ts'
 import { locatePlatform } from '../../../../src/cli/wiring/location.ts'
-import { findLastLocation, saveLocation, withSighting } from '../../../../src/cli/wiring/sightings.ts'
-import { createStopRecorder, findStopEvidence } from '../../../../src/cli/wiring/stop-evidence.ts'
+import { findLastLocation, findStopEvidence, saveLocation, withSighting } from '../../../../src/cli/wiring/sightings.ts'
 import { resolveChosenCluster } from '../../../../src/cli/wiring/world.ts'
 import { kdr, spellCommands } from '../../../../src/model/advice.ts'
-import { findProvenStop } from '../../../../src/model/broker-stop.ts'
 import type { World } from '../../../../src/operations/world.ts'
 import type { RunSummary } from '../../../../src/report/history.ts'
 import { applyDeployment } from '../../../../src/steps/rebuild/deploy.ts'
@@ -122,22 +119,16 @@ it('learns from the store where another machine has made the backup', async () =
   expect([await find('id'), await find('other')]).toEqual([location, undefined])
 })
 
-it('learns from the store when kdr protect found the brokers stopped, unless one has run since', async () => {
+it('learns from the store when the cluster was last alive, unless this machine has seen it run since', async () => {
   const [backup, laptop] = [{ store: createTestFolder('store') }, openLaptop()]
   const store = await openBackupStore(chooseBackupStore(openLaptop(backup)), { create: true })
-  const list = (state: string) => async () => [{ roles: ['broker'], state: asKnown(state), addresses: [] }] as never
-  const when = (time: number) =>
-    ({
-      ...world,
-      ports: { ...world.ports, clock: { ...systemClock, now: () => time }, platform: { members: list('stopped') } },
-    }) as unknown as World
-  await saveLocation(when(1000), store, NO_ABORT)
-  await createStopRecorder(when(2000), store)('id', false, NO_ABORT).finally(() => store.close())
-  const find = async () =>
-    findProvenStop((await findStopEvidence(laptop, world, { backup: backup as never, backupOf: 'id' }))!, [], location)
-  expect(await find()).toBe(2000)
-  await withBrokerFindings(list('running'), world, location, laptop)(NO_ABORT)
-  expect(await find()).toBeNull()
+  const earlier = { ...world, ports: { ...world.ports, clock: { ...systemClock, now: () => 1000 } } }
+  await saveLocation(earlier, store, NO_ABORT).finally(() => store.close())
+  const find = () => findStopEvidence(laptop, world, { backup: backup as never, backupOf: 'id' })
+  expect((await find())?.lastSeen).toMatchObject({ at: 1000, location })
+  const running = async () => [{ roles: ['broker'], state: asKnown('running') }] as never
+  await withSighting(running, world, location, laptop)(NO_ABORT)
+  expect((await find())?.lastSeen.at).toBeGreaterThan(1000)
 })
 
 it('names both places in the question before a deployment', async () => {

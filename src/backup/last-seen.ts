@@ -1,0 +1,27 @@
+// Reads from the backup store when a lost cluster was last alive, and which brokers it had.
+import type { BackupStoreReader } from '../ports/backup-store.ts'
+import { parseInstant } from '../units.ts'
+import { parseBackupNameTime } from './choose/history.ts'
+import { scanBackupStore } from './read/catalog.ts'
+import { findFormerClusterId } from './read/chain-ids.ts'
+import { loadManifestPair } from './read/read-archive.ts'
+import { canBelongToCluster, listSavedSurveys } from './saved-surveys.ts'
+
+/** Throws if the store or the last manifest is unreadable. */
+export const readLastSeen = async (
+  store: BackupStoreReader,
+  cluster: { readonly id: string; readonly name: string },
+  signal: AbortSignal,
+) => {
+  const { backups, damaged } = await scanBackupStore(store, signal)
+  const own = backups.filter((one) => one.cluster_id === cluster.id || findFormerClusterId([one]) === cluster.id)
+  const surveys = (await listSavedSurveys(store, signal)).filter((one) => canBelongToCluster(one, cluster.name))
+  const at = [
+    ...own.map(({ date }) => parseInstant(date)),
+    ...damaged.map(({ name }) => parseBackupNameTime(name) || 0),
+    ...surveys.map(({ takenAt }) => takenAt),
+  ].reduce((latest, one) => Math.max(latest, one), 0)
+  const last = own.findLast(({ name }) => !damaged.some((one) => one.name === name))
+  const addresses = last ? (await loadManifestPair(store, last.name, signal)).manifest.kafka_brokers.split(',') : []
+  return { at, addresses }
+}

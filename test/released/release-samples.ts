@@ -21,6 +21,7 @@ const SAMPLE_FOLDERS = {
   '0.5.0-new-formats': '0.5.0',
   '0.6.0': '3592ef1',
   '0.6.0-new-formats': '0.6.0',
+  '0.7.0': '21d41e3',
   '0.7.0-new-formats': '0.7.0',
 } as const
 

@@ -22,9 +22,11 @@ import {
   unknownCheck,
 } from './findings.ts'
 import {
+  explainDifferingLists,
   findDependencyProblem,
   findRegistryLeaderProblem,
   getRegistryView,
+  listLostSchemas,
   subtractSchemas,
 } from './schema-registry.ts'
 
@@ -56,18 +58,38 @@ const checkRegistryDependencies = (now: Survey): CheckOutcome => {
   return passCheck(toEvidence(rows.length, 'partition'), 'the topic and the group of the registry are healthy', none)
 }
 
-/** Checks that every instance and the topic have the same schemas, including all expected ones. More are no error. */
-const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[], hasBackup: boolean): CheckOutcome => {
+interface RegistryHealthOptions {
+  /** Whether undecodable records fail a check. A recovery cannot repair them, and reports them at its end instead. */
+  readonly judgesRecords?: boolean
+  /** Whether another step compares the schemas with a backup. */
+  readonly hasBackup?: boolean
+  /** The schemas that no instance may hide, such as the restored ones. By default, these are all of the topic. */
+  readonly mustServe?: readonly SchemaKey[]
+}
+
+/** Checks that the topic has the expected schemas, and compares every instance with the topic. */
+const checkSchemasComplete = (
+  now: Survey,
+  expected: readonly SchemaKey[],
+  { hasBackup, mustServe }: RegistryHealthOptions,
+): CheckOutcome => {
   const view = getRegistryView(now)
   if (view === null) return unknownCheck('the registry')
   if (!view.stored.known) return unknownCheck(`${view.topic}: ${view.stored.why}`)
 
   const stored = view.stored.value.keys
+  const mayHide = subtractSchemas(stored, mustServe ?? stored)
+  const differences: string[] = []
   for (const { url, held } of view.instances) {
     if (!held.known) return unknownCheck(`the schemas of ${url}: ${held.why}`)
     const differing = [...subtractSchemas(stored, held.value), ...subtractSchemas(held.value, stored)]
-    if (differing.length > 0)
-      return failCheck(`${url} and ${view.topic} differ in ${joinTruncated(differing.map(describeSchemaVersion), 3)}`)
+    const describe = (keys: readonly SchemaKey[]) =>
+      `${url} and ${view.topic} differ in ${joinTruncated(keys.map(describeSchemaVersion), 3)}`
+    const failing = mustServe
+      ? [...subtractSchemas(stored, [...held.value, ...mayHide]), ...listLostSchemas(view, held.value)]
+      : differing
+    if (failing.length > 0) return failCheck(describe(failing))
+    if (differing.length > 0) differences.push(describe(differing))
   }
 
   const missing = subtractSchemas(expected, stored)
@@ -76,6 +98,12 @@ const checkSchemasComplete = (now: Survey, expected: readonly SchemaKey[], hasBa
       `${missing.length} of ${expected.length} are missing or have another text: ` +
         joinTruncated(missing.map(describeSchemaVersion), 3),
     )
+
+  if (differences.length > 0) {
+    const isTested = now.schemas.known && now.schemas.value.isReadBack === true
+    const note = `${differences.join('; ')}. ${explainDifferingLists(isTested)}`
+    return isTested ? passCheck(toEvidence(view.instances.length, 'instance'), note) : skipCheck(note)
+  }
 
   const onEveryInstance = `the same on ${plural(view.instances.length, 'instance')}`
   const noList = hasBackup ? '' : '; kdr has no earlier list that shows whether one is missing'
@@ -112,9 +140,13 @@ export const describeRecordCheck = ({
   ]).join('; ')
 
 export const describeRegistryProbe = (result: RegistryProbeResult): string =>
-  `${result.hasWritten ? 'a write succeeded' : 'kdr tested no write'}; ${describeRecordCheck(result)}`
+  compact([
+    result.hasWritten ? 'a write succeeded' : 'kdr tested no write',
+    result.leftover,
+    describeRecordCheck(result),
+  ]).join('; ')
 
-const checkRegistryProbe = ({ schemas }: Survey, judgesRecords: boolean): CheckOutcome => {
+const checkRegistryProbe = ({ schemas }: Survey, { judgesRecords }: RegistryHealthOptions): CheckOutcome => {
   if (!schemas.known) return unknownCheck(schemas.why)
   const { problems, decoded, undecodable, unread } = schemas.value
   const text = describeRegistryProbe(schemas.value)
@@ -129,14 +161,12 @@ const checkRegistryProbe = ({ schemas }: Survey, judgesRecords: boolean): CheckO
 
 /**
  * Runs the registry's checks. `expected` are the schemas that must be there: those of an export, or those that kdr
- * found before the recovery. Records that cannot be decoded fail a check only if `judgesRecords` is set. A recovery
- * leaves it off, because it cannot repair such records, and reports them at its end instead. `hasBackup` says that
- * another step compares the schemas with a backup.
+ * found before the recovery.
  */
 export const checkRegistryHealth = (
   now: Survey,
   expected: readonly SchemaKey[],
-  { judgesRecords = false, hasBackup = false } = {},
+  options: RegistryHealthOptions = {},
 ): readonly HealthCheck[] => [
   {
     id: 'registry-answers',
@@ -154,12 +184,12 @@ export const checkRegistryHealth = (
     id: 'registry-schemas',
     title: 'Every subject, version and id is there',
     source: 'Schema Registry, its topic',
-    ...checkSchemasComplete(now, expected, hasBackup),
+    ...checkSchemasComplete(now, expected, options),
   },
   {
     id: 'registry-proof',
     title: 'The registry decodes, checks and writes schemas',
     source: 'probe',
-    ...checkRegistryProbe(now, judgesRecords),
+    ...checkRegistryProbe(now, options),
   },
 ]

@@ -205,10 +205,27 @@ const isStillStarting = (now: Survey, { startedAt }: ClusterNode): boolean =>
 const HANGS = 'accepts connections, but answers nothing'
 
 /** Says how an instance that answers disagrees with its topic or its group, or returns null. */
-const describeDrift = ({ topic, group }: RegistryView, { missed, isOutsideGroup }: RegistryInstance): string | null => {
-  if (missed !== undefined) return `no longer follows ${topic}`
+const describeDrift = (
+  { topic, group }: RegistryView,
+  { hasOldMode, isOutsideGroup }: RegistryInstance,
+): string | null => {
+  if (hasOldMode) return `no longer follows ${topic}, and has missed the mode READWRITE`
   return isOutsideGroup ? `is no member of group ${group}` : null
 }
+
+/** Describes the instances whose lists of schemas differ from the topic, or returns null. Only a write test judges them. */
+export const describeDifferingLists = (now: Survey): string | null => {
+  const differences = (getRegistryView(now)?.instances ?? []).flatMap(({ member, url, missed }) =>
+    missed ? `${member ?? url} does not show ${joinTruncated(missed, 3)}` : [],
+  )
+  if (differences.length === 0) return null
+  return `${differences.join('; ')}. ${explainDifferingLists(now.writeTest?.registry?.result === 'passed')}`
+}
+
+export const explainDifferingLists = (hasPassedWriteTest: boolean): string =>
+  hasPassedWriteTest
+    ? "A test write was read back, so the registry may only hide that from kdr's login"
+    : 'Only a test write shows whether the registry still follows its topic'
 
 /** Finds instances that are set up as parts of different registries. No restart repairs that. */
 export const findRegistryMixUp = (now: Survey): { readonly because: string; readonly advice: string } | null => {
@@ -474,27 +491,24 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
   const faults = compact([
     ...view.instances.map((each) => {
       const drift = describeDrift(view, each)
-      const missed = each.missed ? `, and has missed ${joinTruncated(each.missed, 3)}` : ''
-      return drift !== null && `${each.member ?? each.url} ${drift}${missed}`
+      return drift !== null && `${each.member ?? each.url} ${drift}`
     }),
     survey.writeTest?.registry?.result === 'failed' && survey.writeTest.registry.detail,
   ])
   if (faults.length > 0) return ruleMatches(verdict, faults.join('; '), by)
 
   const hasNoSchemas = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
-  const stillUnknown = {
-    stillUnknown: advise`whether schemas were lost: the schema registry has none. An export from before shows it:
-        ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`,
-  }
-
+  const differingLists = survey.writeTest?.registry?.result === 'passed' ? null : describeDifferingLists(survey)
+  const answering = plural(view.instances.length, 'instance answers', 'instances answer')
   return {
-    ...ruleExcluded(
-      verdict,
-      `${plural(view.instances.length, 'instance answers', 'instances answer')}, and there is a leader`,
-      by,
-    ),
-    ...(view.isUncompared && { stillUnknown: `whether ${view.topic} has every schema that the registry serves` }),
-    ...(hasNoSchemas ? stillUnknown : {}),
+    ...ruleExcluded(verdict, `${answering}, and there is a leader`, by),
+    stillUnknown: compact([
+      differingLists && `whether the schema registry follows ${view.topic}: ${differingLists}`,
+      hasNoSchemas
+        ? advise`whether schemas were lost: the schema registry has none. An export from before shows it:
+            ${kdr('recover', 'schema-registry', '--schemas', 'FILE')}`
+        : view.isUncompared && `whether ${view.topic} has every schema that the registry serves`,
+    ]),
   }
 }
 

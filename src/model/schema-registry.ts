@@ -137,8 +137,13 @@ export interface RegistryInstance {
   readonly reads: Known<boolean>
   /** Set if the instance keeps accepting connections and answering nothing. Its memory may still have schemas. */
   readonly hangs?: true
-  /** The changes in the topic that the instance has still not applied after some seconds. Omitted if there are none. */
+  /**
+   * The versions and deletions in the topic that the instance still does not show after some seconds, if there are any.
+   * They prove no failure: a registry may list only the subjects that kdr's login may read.
+   */
   readonly missed?: readonly string[]
+  /** Set if the topic has the mode READWRITE, and the instance still has another one after some seconds. */
+  readonly hasOldMode?: true
   /** Set if the instance answers, but is still no member of the registry's group after some seconds. */
   readonly isOutsideGroup?: true
   /** Set if the instance answered that it has no subject. */
@@ -234,6 +239,10 @@ export interface RecordSchemaCheck {
 /** The results of kdr's test of a registry. */
 export interface RegistryProbeResult extends RecordSchemaCheck {
   readonly hasWritten: boolean
+  /** Set if every instance has served the test schema. */
+  readonly isReadBack?: boolean
+  /** Says that the test subject could not be removed. That is no failed write. */
+  readonly leftover?: string
   /** Failed tests of writes, as text. */
   readonly problems: readonly string[]
 }

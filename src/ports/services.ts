@@ -158,7 +158,8 @@ export interface SchemaRegistryWriter {
 export interface SchemaRegistryProbe {
   /** Returns the id. */
   register(url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<number>
-  configure(url: string, subject: string, level: string, signal: AbortSignal): Promise<void>
+  /** Sets the subject's compatibility level, or removes it with null. */
+  configure(url: string, subject: string, level: string | null, signal: AbortSignal): Promise<void>
   /** Deletes the subject permanently, with its configuration. A missing subject is no error. */
   remove(url: string, subject: string, signal: AbortSignal): Promise<void>
 }

@@ -4,7 +4,7 @@
 //
 // 1. Diagnose the cluster, and wait a little if it may settle by itself.
 // 2. Choose the recovery that the diagnosis advises. Stop if the cluster is healthy, or if a person has to act.
-//    A cluster that no run has verified must pass a write test first.
+//    A cluster that no run has verified must pass a write test first, and so must a registry that lists too little.
 // 3. Stop if that recovery has already been tried on the same state of the cluster.
 // 4. Run it. Stop if the operator has declined or interrupted it, or if an approval is missing.
 
@@ -14,13 +14,14 @@ import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { listWaitingBrokers } from '../judgement/plans/start-order.ts'
+import { describeDifferingLists } from '../judgement/schema-registry.ts'
 import { hasFacts, listAllPartitions } from '../model/facts.ts'
 import { omitBrokerFlags, omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOrSafeChoice } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
-import { type Diagnosis, findBrokerNode, type Survey } from '../model/survey.ts'
+import { type Diagnosis, findBrokerNode, isKafkaFailing, type Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { FIRST_WRITE_TEST_ID } from '../model/write-test.ts'
 import { type Millis, minutes, seconds } from '../units.ts'
@@ -372,16 +373,20 @@ const decideHealthyEnd = ({ clientsNeedRepair }: DiagnosedState, attempts: reado
   return clientsNeedRepair === true && !hasRepaired ? 'by-hand' : 'healthy'
 }
 
-/** Diagnoses the cluster, and tests writes if the loop would otherwise end as healthy without a verification. */
+/** Diagnoses the cluster, and tests writes before an unverified end as healthy, or if the registry is in doubt. */
 const diagnoseAndTest = async <State extends DiagnosedState>(
   deps: RecoveryLoopDeps<State>,
   attempts: readonly RecoveryAttempt[],
 ): Promise<State> => {
   const state = await diagnoseSettled(deps)
-  const endsHealthy =
-    chooseRecovery(state, deps.takeOver) === 'healthy' && decideHealthyEnd(state, attempts) === 'healthy'
+  const end = chooseRecovery(state, deps.takeOver)
+  const endsHealthy = end === 'healthy' && decideHealthyEnd(state, attempts) === 'healthy'
   const isLeftToRun = attempts.some((each) => hasCompleted(each) || hasActed(each))
-  return endsHealthy && !isLeftToRun && deps.testWrites ? deps.testWrites(state) : state
+  const doubtsRegistry =
+    (end === 'healthy' || end === 'by-hand') &&
+    !isKafkaFailing(state.diagnosis) &&
+    describeDifferingLists(state.survey) !== null
+  return ((endsHealthy && !isLeftToRun) || doubtsRegistry) && deps.testWrites ? deps.testWrites(state) : state
 }
 
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */

@@ -1,6 +1,6 @@
 // Compares each instance of the Schema Registry with the registry's topic and its group.
 
-import { compact, unique } from '../collections.ts'
+import { unique } from '../collections.ts'
 import { isKnownTrue, type Known, listKnownValues, mapKnown } from '../model/known.ts'
 import {
   describeSchemaVersion,
@@ -23,7 +23,7 @@ export interface RegistryReading {
 }
 
 interface Difference {
-  readonly kind: 'missed' | 'outside-group' | 'foreign-leader'
+  readonly kind: 'missed' | 'old-mode' | 'outside-group' | 'foreign-leader'
   readonly url: string
   readonly what: string
 }
@@ -35,21 +35,24 @@ const subtractVersions = (keys: readonly SchemaKey[], others: readonly SchemaKey
   return keys.filter((key) => !present.has(describeSchemaVersion(key)))
 }
 
-/** Lists the changes in the topic that an instance has not applied. Schemas that the topic has lost are not listed. */
-const listMissedChanges = ({ stored }: RegistryView, { held, mode }: RegistryInstance): readonly string[] => {
+/** Lists the changes in the topic that an instance does not show. Schemas that the topic has lost are not listed. */
+const listMissedChanges = ({ stored }: RegistryView, { held }: RegistryInstance): readonly string[] => {
   if (!stored.known || stored.value.isDenied || !held.known) return []
-  const { keys, modes, removed = [] } = stored.value
+  const { keys, removed = [] } = stored.value
   const deleted = new Set([...removed, ...keys.filter((key) => key.deleted).map(toVersionKey)])
-  const storedMode = modes[GLOBAL_SUBJECT]
-  return compact([
+  return [
     ...subtractVersions(listLive(keys), listLive(held.value)).map(describeSchemaVersion),
     ...subtractVersions(listLive(held.value), listLive(keys))
       .filter((key) => deleted.has(toVersionKey(key)))
       .map((key) => `the deletion of ${describeSchemaVersion(key)}`),
-    // A registry without modes reports READWRITE, whatever its topic has.
-    storedMode === 'READWRITE' && mode.known && mode.value !== storedMode && `the mode ${storedMode}`,
-  ])
+  ]
 }
+
+/** Only READWRITE is compared, because a registry without modes reports it whatever its topic has. */
+const listInstancesInOldMode = ({ stored, instances }: RegistryView): readonly RegistryInstance[] =>
+  stored.known && !stored.value.isDenied && stored.value.modes[GLOBAL_SUBJECT] === 'READWRITE'
+    ? instances.filter(({ mode }) => mode.known && mode.value !== 'READWRITE')
+    : []
 
 /** Lists the instances outside the group. One may advertise an unknown name, so the group must also be too small. */
 const listOutsiders = ({ view: { instances, identities }, unmatched }: RegistryReading): readonly string[] => {
@@ -74,6 +77,7 @@ const listDifferences = (reading: RegistryReading): readonly Difference[] => [
   ...reading.view.instances.flatMap((instance) =>
     listMissedChanges(reading.view, instance).map((what): Difference => ({ kind: 'missed', url: instance.url, what })),
   ),
+  ...listInstancesInOldMode(reading.view).map(({ url }): Difference => ({ kind: 'old-mode', url, what: '' })),
   ...listOutsiders(reading).map((url): Difference => ({ kind: 'outside-group', url, what: '' })),
   ...listForeignSchemas(reading).map((what): Difference => ({ kind: 'foreign-leader', url: '', what })),
 ]
@@ -98,6 +102,7 @@ export const readComparedRegistry = async (
     instances: view.instances.map((instance) => ({
       ...instance,
       ...(list('missed', instance.url).length > 0 && { missed: list('missed', instance.url) }),
+      ...(list('old-mode', instance.url).length > 0 && { hasOldMode: true as const }),
       ...(list('outside-group', instance.url).length > 0 && { isOutsideGroup: true as const }),
     })),
     leader: mapKnown(view.leader, (leader) =>

@@ -329,6 +329,19 @@ const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     await expectAllVersions(get, urls())
   })
 
+  it('removes the setting of a test subject that has no schema', async () => {
+    const [url = ''] = urls()
+    const read = () => get().ports.registry.config(url, CANARY_SUBJECT, newDeadline(get()))
+    for (const level of ['FULL', null, null]) {
+      await get().write.registry.configure(url, CANARY_SUBJECT, level, newDeadline(get()))
+      await eventually(
+        get(),
+        `the level is ${level}`,
+        async () => ((await read())?.['compatibilityLevel'] ?? null) === level,
+      )
+    }
+  })
+
   it("refuses a probe that would change any subject but kdr's own test (canary) subjects", async () => {
     const { registry } = get().write
     const [url = ''] = urls()

@@ -256,6 +256,10 @@ const requireCanarySubject = (subject: string): void => {
   )
 }
 
+/** 40404 means that the subject is already soft-deleted. */
+const deleteIfPresent = (send: SendRequest, baseUrl: string, path: string, signal: AbortSignal) =>
+  send(baseUrl, { method: 'DELETE', path }, signal).catch(onNotFound(null, 40401, 40402, 40404, 40408))
+
 const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   register: async (baseUrl, subject, schema, signal) => {
     requireCanarySubject(subject)
@@ -268,17 +272,18 @@ const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   },
   configure: async (baseUrl, subject, level, signal) => {
     requireCanarySubject(subject)
-    await createWriter(send).setConfig(baseUrl, subject, { compatibilityLevel: level }, signal)
+    if (level === null) await deleteIfPresent(send, baseUrl, getSettingPath('config', subject), signal)
+    else await createWriter(send).setConfig(baseUrl, subject, { compatibilityLevel: level }, signal)
   },
   remove: async (baseUrl, subject, signal) => {
     requireCanarySubject(subject)
-    // A subject must be soft-deleted before it can be deleted permanently. 40404 means that it already is.
+    // A subject must be soft-deleted before it can be deleted permanently.
     for (const path of [
       getSettingPath('config', subject),
       getSubjectPath(subject),
       `${getSubjectPath(subject)}?permanent=true`,
     ])
-      await send(baseUrl, { method: 'DELETE', path }, signal).catch(onNotFound(null, 40401, 40402, 40404, 40408))
+      await deleteIfPresent(send, baseUrl, path, signal)
   },
 })
 

@@ -207,10 +207,13 @@ class SimRegistryWrite {
     this.#write(encodeSchemaRecord({ ...found, deleted: true }))
   }
 
+  removeConfig(subject: string): void {
+    if (this.schemas.configs[subject] !== undefined) this.#write(encodeSubjectRecord('CONFIG', subject, null))
+  }
+
   /** Deletes the subject permanently. */
   remove(subject: string): void {
-    const { configs } = this.schemas
-    if (configs[subject] !== undefined) this.#write(encodeSubjectRecord('CONFIG', subject, null))
+    this.removeConfig(subject)
     const subjectVersions = listSubjectVersions(this.schemas, subject)
     if (subjectVersions.length === 0) return
     for (const { version } of subjectVersions) this.#assertUnreferenced(subject, version)
@@ -325,7 +328,7 @@ export const createSimRegistryWriter = ({
       ),
     configure: async (url, subject, level, signal) =>
       write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) =>
-        leader.setConfig(subject, { compatibilityLevel: level }),
+        level === null ? leader.removeConfig(subject) : leader.setConfig(subject, { compatibilityLevel: level }),
       ),
     remove: async (url, subject, signal) =>
       write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),

@@ -73,7 +73,8 @@ export const wireSchemaRegistry = (options: RecoveryOptions, compareWithStore?: 
     before: failure.before,
     loss: createLossMeter(disks, { isRefilled }),
     thresholds,
-    extraChecks: (now: Survey) => checkRegistryHealth(now, listExpected(), { hasBackup: compare !== undefined }),
+    extraChecks: (now: Survey) =>
+      checkRegistryHealth(now, listExpected(), { hasBackup: compare !== undefined, mustServe: failure.value().lost }),
     extraAspects: ['registry', 'schemas'] as const,
   }
   // The problems that the cluster had before the run are recorded, to tell them from those that the run leaves.

@@ -138,7 +138,7 @@ const checkRegistryService = (
     )
   // A schema that was soft-deleted after the list was saved does not count as lost.
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
-  const checks = checkRegistryHealth(now, current, { judgesRecords: true }).map((check) =>
+  const checks = checkRegistryHealth(now, current, { judgesRecords: true, mustServe: current }).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, probeFailures.get('probe-registry')) : check,
   )
   // kdr cannot read the stored schemas of a `standalone` registry, so it skips the checks that need them.

@@ -36,7 +36,7 @@ const writeAndReadBack = async ({ registry, change, clock }: ActWorld, url: stri
   if (found !== level) throw new Error('the write was accepted, but has not arrived in the memory of this instance')
 }
 
-type TestedInstance = Pick<RegistryInstance, 'url' | 'member'>
+export type TestedInstance = Pick<RegistryInstance, 'url' | 'member'>
 
 /** Stops at the first instance that fails. The leader comes first, because its failure would fail all the others. */
 export const testRegistryWrites = async (
@@ -45,34 +45,26 @@ export const testRegistryWrites = async (
   signal: AbortSignal,
   retryFor = ELECTION_MS,
 ): Promise<RegistryWriteOutcome> => {
-  const attempt = ({ url, member: node }: TestedInstance, work: () => Promise<void>) =>
-    retry(world.clock, work, {
-      when: (error) => !isRefusal(error),
-      every: seconds(1),
-      timeout: retryFor,
-      signal,
-    }).catch(
-      unlessAborted(
-        signal,
-        (error): RegistryWriteOutcome =>
-          isRefusal(error)
-            ? { result: 'not-tested', detail: errorMessage(error), node: null }
-            : { result: 'failed', detail: `${node ?? url} takes no write: ${errorMessage(error)}`, node },
-      ),
-    )
+  const attempt = (work: () => Promise<void>) =>
+    retry(world.clock, work, { when: (error) => !isRefusal(error), every: seconds(1), timeout: retryFor, signal })
+  const judgeError = ({ url, member: node }: TestedInstance, error: unknown): RegistryWriteOutcome =>
+    isRefusal(error)
+      ? { result: 'not-tested', detail: errorMessage(error), node: null }
+      : { result: 'failed', detail: `${node ?? url} takes no write: ${errorMessage(error)}`, node }
 
   const working: TestedInstance[] = []
   let problem: RegistryWriteOutcome | undefined
   for (const instance of instances) {
-    problem = (await attempt(instance, () => writeAndReadBack(world, instance.url, signal))) ?? undefined
+    const test = attempt(() => writeAndReadBack(world, instance.url, signal))
+    problem = (await test.catch(unlessAborted(signal, (error) => judgeError(instance, error)))) ?? undefined
     if (problem) break
     working.push(instance)
   }
-  const last = working.at(-1)
-  const removal = last && (await attempt(last, () => world.change.registry.remove(last.url, TEST_SUBJECT, signal)))
+  // A failed clean-up is no failed write.
+  const [first] = working
+  const removal = first && attempt(() => world.change.registry.configure(first.url, TEST_SUBJECT, null, signal))
+  const left = (await removal?.catch(unlessAborted(signal, (error) => `, but it stays: ${errorMessage(error)}`))) ?? ''
   if (problem) return problem
-  if (removal?.result === 'failed') return removal
-  const left = removal ? `, but it stays: ${removal.detail}` : ''
   return {
     result: 'passed',
     detail: `a test setting was written through ${joinTruncated(working.map(({ url, member }) => member ?? url))}${left}`,

@@ -23,6 +23,7 @@ import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listLostUses } from '../../judgement/schema-ids.ts'
 import {
   applySoftDeletes,
+  describeDifferingLists,
   diagnoseRegistry,
   findSignOfTopicLoss,
   getRegistryView,
@@ -74,6 +75,8 @@ interface RegistryIncident {
   readonly expected: readonly SchemaKey[]
   /** The schemas that the manifest has, and that kdr can therefore restore. */
   readonly safe: readonly SchemaKey[]
+  /** Those of them that the topic lacks, and that this run restores. */
+  readonly lost: readonly SchemaKey[]
   /** Whether the manifest has the raw records of the registry's topic. */
   readonly raw: boolean
   /** The uids of the instances whose topic was or will be created again. They may not notice that. */
@@ -156,11 +159,11 @@ const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
 const listCurrentSchemas = (view: RegistryView): readonly SchemaKey[] =>
   view.stored.known ? view.stored.value.keys : listExistingSchemas(view)
 
-/** Returns the expected schemas that the topic or an instance lacks, as far as those could be read. */
-const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
-  const missingInTopic = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
-  return uniteSchemaKeys([missingInTopic, ...listSchemasInMemory(view).map((held) => subtractSchemas(expected, held))])
-}
+/** Returns the expected schemas that the topic lacks. Only if kdr has not read it, the instances stand in for it. */
+const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] =>
+  view.stored.known
+    ? subtractSchemas(expected, view.stored.value.keys)
+    : uniteSchemaKeys(listSchemasInMemory(view).map((held) => subtractSchemas(expected, held)))
 
 const findOriginalMode = ({ instances }: RegistryView): string | null =>
   instances.flatMap(({ mode }) => (mode.known && mode.value !== 'IMPORT' ? [mode.value] : []))[0] ?? null
@@ -222,12 +225,12 @@ const assessHungInstances = async (
 const refuseWorkingRegistry = async (
   now: Survey,
   { because, lostIds }: { readonly because: Message; readonly lostIds: string | null },
-  { schemas, compare, writeTest }: RegistryCriteria,
+  { schemas, compare }: RegistryCriteria,
 ): Promise<StepResolution<never>> => {
-  const written = writeTest.value?.registry?.result === 'passed'
+  const written = now.writeTest?.registry?.result === 'passed'
   const state = advise`the schema registry ${written ? 'works' : 'answers, but writes were not tested'}: ${because}`
   const refuse = (text: Message) => ({
-    blocked: joinAdvice(compact([lostIds, text]), '; '),
+    blocked: joinAdvice(compact([lostIds, text, describeDifferingLists(now)]), '; '),
     nothingToRecover: true as const,
   })
   if (schemas !== null)
@@ -277,15 +280,16 @@ const resolveRegistryIncident = async (
       hint: advise`${kdrNext('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
     }
 
+  const tested = { ...now, ...omitUndefined({ writeTest }) }
   // `finding.holds` is true if the registry fails, false if it works, and null if kdr cannot tell.
-  const finding = diagnoseRegistry({ ...now, ...omitUndefined({ writeTest }) })
+  const finding = diagnoseRegistry(tested)
   const missing = listMissingSchemas(view, restorable)
   const isImporting = manifest !== null && isLeftInImportMode(view)
   const { any: lostIds = null, unreserved = null } =
     finding.holds === false && missing.length === 0 ? await findLostIds(world, view) : {}
   const works = finding.holds === false && missing.length === 0 && !isImporting && unreserved === null
 
-  if (works && !ifNeeded) return refuseWorkingRegistry(now, { because: finding.because, lostIds }, criteria)
+  if (works && !ifNeeded) return refuseWorkingRegistry(tested, { because: finding.because, lostIds }, criteria)
   if (finding.holds === null && missing.length === 0)
     return { unknown: advise`kdr cannot tell whether the registry fails: ${finding.because}`, hint: adviseDoctor() }
 
@@ -300,6 +304,7 @@ const resolveRegistryIncident = async (
       because: finding.holds === true || works ? finding.because : otherProblem,
       expected: manifest === null ? listCurrentSchemas(view) : restorable,
       safe: restorable,
+      lost: view.stored.known && !needsNewSchemasTopic(now) ? missing : restorable,
       raw: manifest?.raw != null,
       stale: view.instances
         .filter(({ held }) => needsNewSchemasTopic(now) || (held.known && listLostSchemas(view, held.value).length > 0))
@@ -319,7 +324,14 @@ export const identifyRegistryFailure = (criteria: RegistryCriteria): RegistryDec
     brief: true,
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
     budget: { expected: seconds(5) },
-    migrate: (journalled) => ({ stale: [], incomplete: [], unwritable: null, hung: [], ...journalled }),
+    migrate: (journalled) => ({
+      stale: [],
+      incomplete: [],
+      unwritable: null,
+      hung: [],
+      lost: journalled['safe'],
+      ...journalled,
+    }),
     shortfalls: (_, { incomplete }) =>
       incomplete.map((what) => shortfall('backup-gap', `the export is incomplete: ${what}`)),
     judge: (now, world) => resolveRegistryIncident(world, now, criteria),

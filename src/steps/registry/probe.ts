@@ -46,7 +46,7 @@ const probeWrites = async (
   { subject, urls }: RegistryProbeTarget,
   mayTakeId: boolean,
   signal: AbortSignal,
-): Promise<Pick<RegistryProbeResult, 'hasWritten' | 'problems'>> => {
+): Promise<Pick<RegistryProbeResult, 'hasWritten' | 'isReadBack' | 'leftover' | 'problems'>> => {
   const { registry } = world.change
   const [firstUrl = ''] = urls
   // If the mode cannot be read, kdr assumes READWRITE: the write then shows whether that is right.
@@ -68,6 +68,7 @@ const probeWrites = async (
     if (mayTakeId) await registry.register(firstUrl, subject, buildAvroRecord(subject, BASE_FIELDS), signal)
   }
 
+  let leftover: string | undefined
   try {
     await test('a write fails', write())
     for (const url of problems.length === 0 && mayTakeId ? urls : []) {
@@ -79,9 +80,15 @@ const probeWrites = async (
       await test(`${url} calls an incompatible schema compatible`, ask(INCOMPATIBLE_FIELDS), true)
     }
   } finally {
-    await test(`${subject} could not be removed`, registry.remove(firstUrl, subject, signal))
+    const removal = mayTakeId
+      ? registry.remove(firstUrl, subject, signal)
+      : registry.configure(firstUrl, subject, null, signal)
+    leftover =
+      (await removal.catch(
+        unlessAborted(signal, (error) => `${subject} could not be removed: ${errorMessage(error)}`),
+      )) ?? undefined
   }
-  return { hasWritten: true, problems }
+  return { hasWritten: true, isReadBack: mayTakeId && problems.length === 0, problems, ...(leftover && { leftover }) }
 }
 
 /**

@@ -231,13 +231,13 @@ export const withAllInstancesServing = (now: Survey): Survey =>
 /**
  * Returns the instances that need a restart because their memory does not match the registry's topic. If that topic was
  * recreated, an instance keeps its old position in it. It may then miss records, and it refuses mode IMPORT
- * (KafkaSchemaRegistry.setMode). Only the schemas of the operator's export are compared, because an instance may not
- * have read newer ones yet.
+ * (KafkaSchemaRegistry.setMode). Only the schemas that this run has restored are compared: they are writes that
+ * the instance must read back.
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
-  // `safe` has the schemas of the export. `stale` has the uids of the instances whose topic was created again.
-  const { safe = [], stale = [] } = incident.valueOrNull() ?? {}
+  // `stale` has the uids of the instances whose topic was created again.
+  const { lost = [], stale = [] } = incident.valueOrNull() ?? {}
   if (view === null) return []
 
   const { stored } = view
@@ -248,7 +248,7 @@ const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): reado
     // No instance can read the schemas that the topic itself lacks, so those do not count.
     const unreadCount =
       held.known && stored.known
-        ? subtractSchemas(safe, held.value).length - subtractSchemas(safe, stored.value.keys).length
+        ? subtractSchemas(lost, held.value).length - subtractSchemas(lost, stored.value.keys).length
         : 0
     if (unreadCount === 0 && !stale.some((uid) => !member.uid.known || member.uid.value === uid)) return []
     return [

@@ -1,22 +1,25 @@
 // Finds and restarts the instances of the Schema Registry that answer reads, but take no write. No survey shows them.
 
-import { compact, unique } from '../../collections.ts'
+import { compact, pick, unique } from '../../collections.ts'
 import {
   type ActWorld,
   createReceipt,
-  type ForEachPart,
   forEach,
+  perform,
   type Receipt,
+  type RunbookPart,
   SAMPLE_NAME,
   type Step,
 } from '../../engine/step.ts'
+import { KdrError } from '../../errors.ts'
 import { diagnoseRegistry, listLeaderFirst, type RegistryRestartNeed } from '../../judgement/schema-registry.ts'
 import { advise, adviseDoctor } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { RegistryInstance } from '../../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { FIRST_WRITE_TEST_ID, type WriteTest } from '../../model/write-test.ts'
-import { testRegistryWrites, testWrites } from '../checks/write-test.ts'
+import { seconds } from '../../units.ts'
+import { type TestedInstance, testRegistryWrites, testWrites } from '../checks/write-test.ts'
 import type { RegistryDecision } from './assess.ts'
 import { resolveRecoverableRegistry } from './recoverable.ts'
 import { buildRestartStep } from './restart.ts'
@@ -38,8 +41,7 @@ export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
     },
   })
 
-const testAndRestart = (name: string, incident: RegistryDecision): readonly Step[] => {
-  const receipt = createReceipt<WriteTest>()
+const testAndRestart = (name: string, incident: RegistryDecision, receipt: Receipt<WriteTest>): readonly Step[] => {
   /** The start of the node that was tested. The result says nothing about a later one. */
   let testedUid: string | null = null
   let tested: readonly RegistryInstance[] = []
@@ -79,18 +81,52 @@ const testAndRestart = (name: string, incident: RegistryDecision): readonly Step
   return [test, buildRestartStep('restart-unwritable', name, incident, listNeeds, testAgain)]
 }
 
+/** Repeats the test after all restarts. Before the last one, a restarted instance may follow a leader that is broken. */
+const repeatWriteTest = (hasFailed: () => boolean): Step =>
+  perform<{ readonly instances: readonly TestedInstance[] }>({
+    id: 'repeat-write-test',
+    title: 'Repeat the write that had failed',
+    brief: true,
+    why: 'A restart may not have removed the cause.',
+    effect: 'probe',
+    guards: [],
+    budget: { expected: seconds(3) },
+    resolve: async (world) => {
+      if (!hasFailed()) return { nothing: 'no write has failed' }
+      const instances = listLeaderFirst(await world.survey()).map((each) => pick(each, ['url', 'member']))
+      return instances.length > 0 ? { target: { instances } } : { unknown: 'the registry could not be read' }
+    },
+    preview: () => 'write a test setting through each instance, and read it back',
+    act: async (world, { instances }, signal) => {
+      const { result, detail } = await testRegistryWrites(world, instances, signal)
+      if (result === 'passed') return detail
+      throw new KdrError(detail, { code: 'not-healthy', hint: 'look for the cause in the log of the registry' })
+    },
+    summary: (detail) => detail,
+  })
+
 /** Tests each instance, and restarts it if it fails. The leader comes first, because its restart may heal the others. */
-export const restartUnwritableInstances = (incident: RegistryDecision): ForEachPart =>
-  forEach({
+export const restartUnwritableInstances = (incident: RegistryDecision): readonly RunbookPart[] => {
+  const receipts: Receipt<WriteTest>[] = []
+  const buildTasks = (name: string) => {
+    const receipt = createReceipt<WriteTest>()
+    receipts.push(receipt)
+    return testAndRestart(name, incident, receipt)
+  }
+  const restarts = forEach({
     id: 'restart-unwritable-rolling',
     title: 'Each instance that takes no write, one at a time',
-    sample: () => testAndRestart(SAMPLE_NAME, incident),
+    sample: () => buildTasks(SAMPLE_NAME),
     readsSurvey: true,
     items: (now) => {
       // A pod that has come back under a new name is not restarted again.
       const members = incident.valueOrNull()?.members ?? []
       return unique([...compact(listLeaderFirst(now).map(({ member }) => member)), ...members])
         .filter((name) => members.includes(name))
-        .map((name) => ({ key: name, title: name, parts: testAndRestart(name, incident) }))
+        .map((name) => ({ key: name, title: name, parts: buildTasks(name) }))
     },
   })
+  const hasFailed = () =>
+    Boolean(incident.valueOrNull()?.unwritable) || receipts.some(({ value }) => value?.registry?.result === 'failed')
+  return [restarts, repeatWriteTest(hasFailed)]
+}

@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import type { ErrorCode } from '../../../src/error-codes.ts'
 import type { SchemaVersion } from '../../../src/model/schema-registry.ts'
-import { encodeSchemaTombstone } from '../../../src/model/schemas/records.ts'
+import { encodeSchemaRecord, encodeSchemaTombstone } from '../../../src/model/schemas/records.ts'
 import type { KafkaProbe } from '../../../src/ports/kafka.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { registerSampleSchemas } from '../../helpers/sample-schemas.ts'
@@ -53,6 +53,20 @@ it.each([
   await refuse(request, code)
   expect(await run(exit, 'recover')).toMatch(text)
   expect(await listTopics()).toEqual(before)
+})
+
+it('warns of a subject that the registry hides, until a test write has passed', async () => {
+  const { cluster, run } = stage()
+  const hidden = { subject: 'pay', version: 1, id: 1, deleted: false, type: 'AVRO', schema: '"int"', references: [] }
+  await cluster.write.kafka.append({ topic: '_schemas', partition: 0 }, [encodeSchemaRecord(hidden)], NO_ABORT)
+  cluster.ports.registry.list = async () => []
+  expect(await run(0, 'diagnose')).toContain('whether the schema registry follows _schemas')
+  const tested = await run(0, 'recover')
+  expect(tested).toMatch(/Note: \S+ does not show pay 1/)
+  expect(tested).not.toContain('whether the schema registry follows')
+
+  await cluster.write.registry.setMode(REGISTRY_URLS[0], null, 'READONLY', NO_ABORT)
+  expect(await run(0, 'recover')).toMatch(/Warning: \S+ does not show pay 1/)
 })
 
 it('recovers a registry that takes no write', async () => {

@@ -1,7 +1,7 @@
 // The failures of a registry that runs: a hang, a dead reader, and a topic of the wrong shape.
 import { describe, expect, it } from 'vitest'
 import { createSimTopic, deleteSimTopic } from '../../../src/adapters/simulated/controller.ts'
-import { listSimRegistries, refreshRegistryCache } from '../../../src/adapters/simulated/registry.ts'
+import { listSimRegistries, refreshRegistryCache, simRegistryError } from '../../../src/adapters/simulated/registry.ts'
 import type { SimNode } from '../../../src/adapters/simulated/state.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
@@ -86,24 +86,98 @@ describe('an instance whose reader has died', () => {
     expect(listStops(simulation)).toEqual([])
   })
 
-  it('is diagnosed once it has missed a deletion, which the guard takes for no loss', async () => {
+  it('is suspected once it has missed a deletion, which the guard takes for no loss', async () => {
     const simulation = await openWithSchemas()
     const name = setFault(simulation, 1, 'kill-registry-reader')
     await simulation.write.registry.deleteVersion(FIRST, 'basket', 1, NO_ABORT)
-    expect((await diagnose(simulation)).because).toContain('has missed the deletion of basket 1')
+    expect(spellCommands((await diagnose(simulation)).notSeen).join()).toContain('does not show the deletion of basket 1')
     expect((await executeRun(compose(simulation, ['restart']))).exit).toBe('ok')
     expect(listStops(simulation)).toEqual([name])
   })
 
   it.each([
-    [2, 'healthy'],
-    [60, 'schema-registry'],
-  ])('for %i s gives the verdict %s', async (lag, verdict) => {
+    [2, false],
+    [60, true],
+  ])('for %i s is suspected: %s', async (lag, isSuspected) => {
     const simulation = await openWithSchemas()
     setFault(simulation, 1, 'kill-registry-reader')
     await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [encodeSchemaRecord(NEW_SCHEMA)], NO_ABORT)
     simulation.state.time.after(seconds(lag), () => setFault(simulation, 1, undefined))
-    expect((await diagnose(simulation)).verdict).toBe(verdict)
+    const { verdict, notSeen } = await diagnose(simulation)
+    expect([verdict, spellCommands(notSeen).join().includes('does not show late 1')]).toEqual(['healthy', isSuspected])
+  })
+
+  it('is restarted without a write test if it has missed the end of a read-only mode', async () => {
+    const simulation = await openWithSchemas()
+    await simulation.write.registry.setMode(FIRST, null, 'READONLY', NO_ABORT)
+    const name = setFault(simulation, 1, 'kill-registry-reader')
+    await simulation.write.registry.setMode(FIRST, null, 'READWRITE', NO_ABORT)
+    await expectHealed(simulation, ['restart'])
+    expect(listStops(simulation)).toEqual([name])
+  })
+})
+
+describe('a registry that hides a subject from kdr', () => {
+  const hide = ({ ports: { registry } }: Simulation) => {
+    const { list } = registry
+    registry.list = async (...request) =>
+      (await list(...request))?.filter(({ subject }) => subject !== 'basket') ?? null
+  }
+
+  it('is not restarted, with or without an export', async () => {
+    const simulation = await openWithSchemas()
+    const { file: schemas } = await exportManifestFile(simulation)
+    hide(simulation)
+    for (const given of [{}, { schemas }])
+      expect((await executeRun(compose(simulation, ['restart'], given))).why).toMatch(
+        /works.*not show basket.*read back/,
+      )
+    expect(listStops(simulation)).toEqual([])
+  })
+
+  it('passes the verification after the repair of another failure', async () => {
+    const simulation = await openWithSchemas()
+    hide(simulation)
+    const name = setFault(simulation, 1, 'kill-registry-reader')
+    const { exit, why } = await executeRun(compose(simulation, ['restart']))
+    expect([exit, listStops(simulation)], why).toEqual(['ok', [name]])
+  })
+
+  it('fails the verification if the run has restored that subject', async () => {
+    const simulation = await openWithSchemas()
+    const { file: schemas } = await exportManifestFile(simulation)
+    await simulation.faults.inject('lose-schemas', {}, NO_ABORT)
+    hide(simulation)
+    const { outcome, why } = await executeRun(compose(simulation, ['restart', 'change'], { schemas }))
+    expect(why).toContain('differ in basket')
+    expect(outcome).not.toBe('recovered')
+  })
+})
+
+describe('the write test', () => {
+  const fail = () => Promise.reject(simRegistryError(500, 'Internal Server Error'))
+  const failSettings = ({ write: { registry } }: Simulation, fails: (url: string, level: string | null) => boolean) => {
+    const { configure } = registry
+    registry.configure = (url, subject, level, signal) =>
+      fails(url, level) ? fail() : configure(url, subject, level, signal)
+  }
+
+  it('takes a failed clean-up for no failed write', async () => {
+    const simulation = await openWithSchemas()
+    failSettings(simulation, (_, level) => level === null)
+    simulation.write.registry.remove = fail
+    const name = setFault(simulation, 1, 'kill-registry-reader')
+    await expectHealed(simulation, ['restart'])
+    expect(listStops(simulation)).toEqual([name])
+  })
+
+  it('fails the run if a follower takes no write after its restart either', async () => {
+    const simulation = await openWithSchemas()
+    failSettings(simulation, (url) => url !== FIRST)
+    const { outcome, why } = await executeRun(compose(simulation, ['restart']))
+    expect(why).toContain('takes no write')
+    expect(outcome).not.toBe('recovered')
+    expect(listStops(simulation)).toHaveLength(1)
   })
 })
 

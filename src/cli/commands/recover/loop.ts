@@ -9,6 +9,7 @@ import { isRunFinal } from '../../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { needsRepair } from '../../../judgement/diagnosis/client-findings.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
+import { describeDifferingLists } from '../../../judgement/schema-registry.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
@@ -107,7 +108,7 @@ const diagnose = async ({ invocation, style }: LoopSession, writeTest?: WriteTes
   return toDiagnosedState(view)
 }
 
-/** Tests writes. After a failure it diagnoses again, because the servers may have logged the cause only now. */
+/** Tests writes. It diagnoses again if the result settles a doubt, or if the servers may have logged a failure. */
 const testClusterWrites = async (session: LoopSession, state: ViewedState): Promise<ViewedState> => {
   const { invocation, ports, style } = session
   const writeTest = await verifyWrites(
@@ -118,7 +119,7 @@ const testClusterWrites = async (session: LoopSession, state: ViewedState): Prom
     if (!(error instanceof KdrError && (error.exit === 'usage' || error.code === 'run-store-unwritable'))) throw error
     return { kafka: { result: 'not-tested', detail: error.message }, registry: null }
   })
-  return hasFailedWrite(writeTest)
+  return hasFailedWrite(writeTest) || describeDifferingLists(state.survey) !== null
     ? diagnose(session, writeTest)
     : toDiagnosedState({ ...state.view, survey: { ...state.survey, writeTest } })
 }
@@ -269,6 +270,8 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
   const { writeTest } = state.survey
   // The diagnosis below may have a failed write as its reason.
   if (writeTest && state.diagnosis.because !== writeTest.kafka?.detail) print(...describeWriteTest(writeTest))
+  const differingLists = describeDifferingLists(state.survey)
+  if (differingLists) print(`${writeTest?.registry?.result === 'passed' ? 'Note' : 'Warning'}: ${differingLists}.`)
   // Print the loss of all runs, unless the last run has just printed the same.
   if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'} (all runs together)`)

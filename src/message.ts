@@ -29,10 +29,10 @@ export interface ShellLine {
 export type LayoutPart = TextPart | ShellLine
 
 /**
- * Where advice sends the operator if it names no repair: to `kdr diagnose`, to `kdr doctor`, or to the flags that
- * approve a change. The engine reads this value to tell whether it can replace the advice with something more exact.
+ * Where advice sends the operator if it names no repair: to `kdr diagnose`, to `kdr doctor`, to the flags that approve
+ * a change, or to the resume of an unnamed run. By this value kdr tells whether it can give more exact advice.
  */
-export type Referral = 'diagnose' | 'doctor' | 'approval'
+export type Referral = 'diagnose' | 'doctor' | 'approval' | 'resume'
 
 /** The fields of an advice, which is a text that recommends commands and keeps them as data. */
 export interface AdviceFields {

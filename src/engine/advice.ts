@@ -15,6 +15,7 @@ import {
   type AdviceRecord,
   advise,
   asNext,
+  findReferral,
   formatKdrCommand,
   fromAdviceRecord,
   getNextCommand,
@@ -24,7 +25,8 @@ import {
   pinAdvice,
   toAdviceRecord,
 } from '../model/advice.ts'
-import { MACHINE_FLAGS, omitBrokerFlags, omitFlags, splitShellWords } from '../model/kdr-command.ts'
+import { MACHINE_FLAGS, omitFlags, splitShellWords } from '../model/kdr-command.ts'
+import { decodeRecovery } from '../model/recovery.ts'
 import { DIAGNOSIS_ASPECTS, nameNextCommand, needsServerRepair, type Survey } from '../model/survey.ts'
 import { keepChoices } from '../model/typed-command.ts'
 import { isIncomplete } from '../model/verdict.ts'
@@ -59,16 +61,16 @@ const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): Messa
  * repair that a person must make.
  */
 const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) => {
-  const { next, instead: manualRepair, verdict } = diagnose(now)
+  const { recovery, next, instead: manualRepair, verdict } = diagnose(now)
   return {
-    command: next.length === 0 ? null : formatKdrCommand(nameNextCommand(next, now)),
-    isThisRun: next.length > 0 && scenario.isOwnCommand?.(next, options) === true,
-    byHand: next.length === 0 && verdict !== 'unknown' ? manualRepair : null,
+    command: recovery === null ? null : formatKdrCommand(nameNextCommand(next, now)),
+    isThisRun: recovery !== null && scenario.isOwnRecovery?.(recovery, options) === true,
+    byHand: recovery === null && verdict !== 'unknown' ? manualRepair : null,
   }
 }
 
 const canAskDiagnosis = ({ scenario, interrupt }: AdviceDeps): boolean =>
-  scenario.isOwnCommand !== undefined && !interrupt.signal.aborted
+  scenario.isOwnRecovery !== undefined && !interrupt.signal.aborted
 
 /** Tells whether a hint names a repair. A hint that only refers to the diagnosis does not. */
 const namesRepair = (hint: Message | null): boolean => hint !== null && getReferral(hint) !== 'diagnose'
@@ -85,13 +87,10 @@ const overruleRefusalHint = async (deps: AdviceDeps, hint: Message | null): Prom
   const { command, isThisRun, byHand } = askDiagnosis(deps, now)
   if (command !== null && !isThisRun) return command
   // The diagnosis would only lead back to this command.
-  if (isThisRun && hint !== null && isPlainDiagnosis(getNextCommand(hint))) return afterRepair(hint)
+  if (isThisRun && hint !== null && findReferral(getNextCommand(hint)) === 'diagnose') return afterRepair(hint)
   if (namesRepair(hint)) return null
   return isThisRun ? afterRepair(kdr('diagnose')) : (byHand ?? kdr('diagnose'))
 }
-
-const isPlainDiagnosis = (command: AdvisedCommand | null): boolean =>
-  command?.words.length === 1 && command.words[0] === 'diagnose'
 
 /** Returns the hint for a refused run or dry run that has changed nothing. `hint` comes from the step that refused. */
 export const adviseAfterRefusal = async (deps: AdviceDeps, hint: Message | null): Promise<Message | null> =>
@@ -191,9 +190,10 @@ const isOwnCommand = ({ scenario, options, typed }: AdviceDeps, command: Advised
     omitFlags(all, SELECTING_FLAGS).filter((word) => !['--dry-run', '-n', '-v'].includes(word)),
   )
   // A further flag, such as --gone, makes it a different command. So does a flag that the advice leaves out.
-  const isPlainRecovery = advised[0] === 'recover' && omitBrokerFlags(advised).length === 2 && !command.omits
+  const recovery = command.omits ? null : decodeRecovery({ words: advised })
   return (
-    repeated?.join() === typedWords?.join() || (isPlainRecovery && scenario.isOwnCommand?.(advised, options) === true)
+    repeated?.join() === typedWords?.join() ||
+    (recovery?.isPlain === true && scenario.isOwnRecovery?.(recovery, options) === true)
   )
 }
 

@@ -34,13 +34,13 @@ const SERVING_VERDICTS: ReadonlySet<Verdict> = new Set(['healthy', 'at-risk', 'c
  * data also stays open while kdr cannot read the backup store.
  */
 export const isIncidentOver = (
-  { verdict, next, storedData, unfinishedRestore }: Diagnosis,
+  { verdict, recovery, storedData, unfinishedRestore }: Diagnosis,
   { isVerified, hasLostData }: { readonly isVerified: boolean; readonly hasLostData: boolean },
 ): boolean => {
   if (storedData === 'missing' || unfinishedRestore !== undefined || (storedData === 'unread' && hasLostData))
     return false
   return isVerified
-    ? next[0] !== 'recover' && (SERVING_VERDICTS.has(verdict) || verdict === 'unknown')
+    ? recovery === null && (SERVING_VERDICTS.has(verdict) || verdict === 'unknown')
     : verdict === 'healthy'
 }
 

@@ -10,7 +10,7 @@
 import { omitUndefined } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
-import { nameNextCommand, type Survey } from '../model/survey.ts'
+import { nameScenario, type Survey } from '../model/survey.ts'
 import { buildVerdict, listUrgentNeeds, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -190,17 +190,16 @@ const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
 const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: RehearsalState): void => {
   const planned = changes.filter((change) => !unlikely.includes(change))
   if (planned.length > 0) show(toPlanEvent({ done: 0, changes: planned, endsAt }))
-  const { id, isOwnCommand } = deps.scenario
+  const { id, isOwnRecovery } = deps.scenario
   if (
     !isOver ||
     deps.assumesFailure ||
-    isOwnCommand === undefined ||
+    isOwnRecovery === undefined ||
     memory.last === null ||
     deps.diagnose(memory.last).verdict !== 'healthy'
   )
     return
-  // On a KRaft cluster, the scenario `zookeeper` is called `quorum`.
-  const [, name = id] = nameNextCommand(['recover', id], memory.last)
+  const name = nameScenario(id, memory.last)
   const text = advise`nothing is broken. Add --assume-failure to see the plan for this failure.
       To read its steps: ${kdr('show', name)}. To practise on a disposable cluster: ${kdr('drill', name)}`
   show({ type: 'note', text })

@@ -73,7 +73,7 @@ export const addFullDisks = (diagnosis: Diagnosis, now: Survey): Diagnosis => {
     isClearable: usages.every((usage) => (usage?.leftovers ?? 0) > 0),
   }
   // If the diagnosis advises `kdr recover disk-full` for these brokers, its reason already names their disks.
-  const isNamed = diagnosis.next[1] === 'disk-full' && brokers.every((id) => diagnosis.brokers.includes(id))
+  const isNamed = diagnosis.recovery?.scenario === 'disk-full' && brokers.every((id) => diagnosis.brokers.includes(id))
   const amended = isNamed ? because : advise`${because}; ${describeFullDisks(brokers)}`
   return {
     ...withDiagnosisReason(diagnosis, amended),

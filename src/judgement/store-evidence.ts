@@ -150,7 +150,7 @@ export const adviseOnUnreadStore = (): Message => advise`check the backup store:
 /** Makes the verdict `unknown`. A server that needs a repair keeps its verdict and advice, and so does another doubt. */
 const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diagnosis => {
   const { mainLayer: _, ...rest } = diagnosis
-  if (diagnosis.next.length > 0 || isKafkaFailing(diagnosis) || diagnosis.verdict === 'unknown')
+  if (diagnosis.recovery !== null || isKafkaFailing(diagnosis) || diagnosis.verdict === 'unknown')
     return withDiagnosisReason(diagnosis, joinAdvice([diagnosis.because, because], '; '))
   const evidence = [...diagnosis.evidence, evidenceAgainst('healthy', because, 'backup store')]
   return { ...rest, verdict: 'unknown', because, evidence, instead, isStoreVerdict: true }

@@ -174,12 +174,12 @@ export const getReferral = (message: Message | null | undefined): Referral | nul
 export const referTo = (referral: Referral, message: Message): Advice =>
   createAdvice(listLayoutParts(message), getNextCommand(message), referral)
 
-/** Builds advice that consists only of this command. A plain `kdr diagnose` or `kdr doctor` is marked as a referral. */
-const adviseCommand = (command: AdvisedCommand): Advice => {
-  const [name, ...more] = command.words
-  const isReferral = (name === 'diagnose' || name === 'doctor') && more.length === 0
-  return createAdvice([command], command, isReferral ? name : null)
-}
+/** A plain `kdr diagnose` or `kdr doctor` is a referral. */
+export const findReferral = (command: AdvisedCommand | null): Referral | null =>
+  (['diagnose', 'doctor'] as const).find((name) => command?.words.join() === name) ?? null
+
+/** Builds advice that consists only of this command. */
+const adviseCommand = (command: AdvisedCommand): Advice => createAdvice([command], command, findReferral(command))
 
 /** Builds a command from words that are known only at run time, such as those that a diagnosis advises. */
 export const formatKdrCommand = (words: readonly string[], cluster?: SelectedCluster): Advice =>
@@ -284,8 +284,8 @@ const omitIsNext = ({ isNext: _, ...command }: AdvisedCommand): AdvisedCommand =
 export const namesCommand = (message: Message, name: KdrCommand[0]): boolean =>
   listTextParts(message).some((part) => isCommandPart(part) && part.words[0] === name)
 
-/** Whether the next command begins with these words. */
-export const advisesCommand = (advice: AdviceRecord | null, ...words: readonly string[]): boolean =>
+/** Whether the stored advice of a run has this next command. */
+export const advisesCommand = (advice: AdviceRecord | null, ...words: KdrCommand): boolean =>
   words.every((word, at) => advice?.command?.words[at] === word)
 
 /**

@@ -111,10 +111,6 @@ export const MACHINE_FLAGS = [...LOCATING_FLAGS, '--release', '--kafka-user', '-
 export const omitFlags = (words: readonly string[], flags: readonly string[]): readonly string[] =>
   words.filter((word, at) => !flags.includes(word.replace(/=.*/s, '')) && !flags.includes(words[at - 1] ?? ''))
 
-/** The words of `kdr recover` without the flags with which a diagnosis names its broker. */
-export const omitBrokerFlags = (words: readonly string[]): readonly string[] =>
-  omitFlags(words, ['--broker']).filter((word) => word !== '--if-needed')
-
 /** Returns the flags that make this command work on the selected cluster. The list is empty if it needs none. */
 const listClusterFlags = (words: readonly string[], { name, flags, pair }: SelectedCluster): readonly string[] => {
   const selectors = findSelectors(words)

@@ -17,6 +17,7 @@ import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings 
 import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
+import type { Recovery } from './recovery.ts'
 import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
 import type { WriteTest } from './write-test.ts'
 
@@ -486,7 +487,9 @@ export const DEPENDENCY_LAYERS = ['quorum', 'brokers', 'schema-registry', 'conne
 export type DependencyLayer = (typeof DEPENDENCY_LAYERS)[number]
 
 export interface DiagnosisAdvice {
-  /** Arguments after `kdr`; empty: there is no command. */
+  /** null: no recovery helps, or a person has to act first. */
+  readonly recovery: Recovery | null
+  /** The arguments after `kdr` that run `recovery`, only to be printed. `nameRecovery` sets both fields. */
   readonly next: readonly string[]
   /** What to do by hand; null: only the command is known. */
   readonly instead: Message | null
@@ -560,9 +563,11 @@ const renameOnKraft = (word: string, name: string, { coordination }: Survey): st
 
 export const nameVerdict = (verdict: string, survey: Survey): string => renameOnKraft(verdict, 'controllers', survey)
 
+export const nameScenario = (id: string, survey: Survey): string => renameOnKraft(id, 'quorum', survey)
+
 /** Shows `recover zookeeper` as `recover quorum` on a KRaft cluster. */
 export const nameNextCommand = (next: readonly string[], survey: Survey): readonly string[] =>
-  next.map((word, index) => (index === 1 ? renameOnKraft(word, 'quorum', survey) : word))
+  next.map((word, index) => (index === 1 ? nameScenario(word, survey) : word))
 
 /** Whether Kafka itself does not work. Services that depend on it are repaired later. */
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
@@ -571,9 +576,9 @@ export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
 
 /** Whether brokers or their quorum need a repair, which no restore makes. Missing data is no such failure. */
 export const needsServerRepair = (diagnosis: Diagnosis): boolean => {
-  const { verdict, storedData, mainLayer, next, unfinishedRestore } = diagnosis
+  const { verdict, storedData, mainLayer, recovery, unfinishedRestore } = diagnosis
   if (verdict === 'unknown' || storedData === 'missing' || unfinishedRestore !== undefined) return false
-  return isKafkaFailing(diagnosis) || (next[0] === 'recover' && (mainLayer === 'quorum' || mainLayer === 'brokers'))
+  return isKafkaFailing(diagnosis) || (recovery !== null && (mainLayer === 'quorum' || mainLayer === 'brokers'))
 }
 
 /** Tells whether a KRaft election may be under way: a controller is down, and brokers that answer reach no leader. */

@@ -3,9 +3,10 @@
 import { RESTORE_KINDS } from '../backup/restore/restore-run.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../engine/incident.ts'
 import { readAdvice } from '../engine/old-journals.ts'
-import { advise, kdr, namesCommand } from '../model/advice.ts'
+import { advise, getReferral, kdr } from '../model/advice.ts'
 import { isSameCluster } from '../model/node.ts'
 import { DEPLOYING_TASKS } from '../model/rebuild.ts'
+import { decodeRecovery } from '../model/recovery.ts'
 import type { Diagnosis, DiagnosisAdvice, Survey } from '../model/survey.ts'
 import type { RunStore } from '../ports/run-store.ts'
 import { isResumable, listRecentRuns, type RunSummary } from '../report/history.ts'
@@ -21,8 +22,8 @@ export const needsRunningServers = ({ started, replayed }: RunSummary): boolean 
 
 /** Whether the run has ended with the advice to recover servers. */
 export const advisesServerRepair = ({ finished }: RunSummary): boolean => {
-  const [command, scenario] = (finished && readAdvice(finished)?.command?.words) ?? []
-  return command === 'recover' && !RESTORES.includes(scenario)
+  const advised = decodeRecovery(finished && readAdvice(finished)?.command)
+  return advised !== null && !RESTORES.includes(advised.scenario)
 }
 
 const findLatestRestore = (store: RunStore, { target }: Survey): RunSummary | null => {
@@ -50,7 +51,7 @@ export const findWaitingRestore = (store: RunStore, now: Survey): RunSummary | n
 
 /** The diagnosis reads no journal, and so offers the resume of an unfinished restore. Corrects that after an abandon. */
 export const withAbandonedRestore = (diagnosis: Diagnosis, store: RunStore, now: Survey): Diagnosis => {
-  const offersResume = ({ instead }: DiagnosisAdvice) => instead !== null && namesCommand(instead, 'runs')
+  const offersResume = ({ instead }: DiagnosisAdvice) => getReferral(instead) === 'resume'
   const summary = [diagnosis, ...diagnosis.incidents].some(offersResume) ? findLatestRestore(store, now) : null
   if (summary?.abandoned === undefined) return diagnosis
 

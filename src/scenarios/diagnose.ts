@@ -24,11 +24,11 @@ const diagnoseWithEvidence = (survey: Survey, { store = null, ...context }: Clus
 
 /** A restore stops the registry, which erases the schemas that are newer than the backup. So their export comes first. */
 const putExportFirst = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
-  const { verdict, isStoreVerdict, storedData, next, because, instead } = diagnosis
+  const { verdict, isStoreVerdict, storedData, recovery, because, instead } = diagnosis
   const hasLostData = verdict === 'complete-loss' || (isStoreVerdict === true && storedData === 'missing')
   if (!hasLostData || !mayHoldLastSchemas(survey)) return diagnosis
   // Beside a next command, the screen does not show `instead`.
-  return next.length > 0 || instead === null
+  return recovery !== null || instead === null
     ? withDiagnosisReason(diagnosis, advise`${adviseExportFirst()}; ${because}`)
     : { ...diagnosis, instead: advise`${adviseExportFirst()}. Then: ${instead}` }
 }

@@ -16,11 +16,11 @@ import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { listWaitingBrokers } from '../judgement/plans/start-order.ts'
 import { describeDifferingLists } from '../judgement/schema-registry.ts'
 import { hasFacts, listAllPartitions } from '../model/facts.ts'
-import { omitBrokerFlags, omitFlags } from '../model/kdr-command.ts'
 import { isKnownAs, valueOrSafeChoice } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
 import { type ClusterNode, wasKilled } from '../model/node.ts'
 import type { PartitionRow } from '../model/partitions.ts'
+import { decodeRecovery, type Recovery } from '../model/recovery.ts'
 import { type Diagnosis, findBrokerNode, isKafkaFailing, type Survey } from '../model/survey.ts'
 import { SIGNAL_EXITS } from '../model/verdict.ts'
 import { FIRST_WRITE_TEST_ID } from '../model/write-test.ts'
@@ -31,13 +31,14 @@ import { SCENARIOS } from './index.ts'
 export interface DiagnosedState {
   readonly survey: Survey
   readonly diagnosis: Diagnosis
-  /** The arguments after `kdr` that kdr diagnose advises, with the open run taken into account. */
-  readonly next: readonly string[]
+  /** What kdr diagnose advises, with the open run taken into account: a new recovery, or the resume of that run. */
+  readonly action: Recovery | 'resume' | null
   /** The run that holds the lock or waits for a resume. `mayWork` is true if it may still be running. */
   readonly openRun: {
     readonly id: string
     readonly scenario: string | null
     readonly mayWork: boolean
+    readonly hasLock: boolean
     /** Set for a restore that needs running servers. `hadOutage`: a node has failed under it. */
     readonly restore?: { readonly hadOutage: boolean }
   } | null
@@ -49,9 +50,7 @@ export interface DiagnosedState {
  * A recovery for the loop to run. A new run gets the option `ifNeeded`, because the failure may end between the
  * diagnosis and the run.
  */
-export interface RecoveryRequest {
-  readonly scenario: string
-  readonly broker: number | null
+export interface RecoveryRequest extends Pick<Recovery, 'scenario' | 'broker'> {
   /** The run to continue; null: a new one. */
   readonly resume: string | null
   readonly isRestore?: true
@@ -146,43 +145,33 @@ const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
     sumPartitions(survey, ({ leader }) => Number(leader < 0)),
   ])
 
-const readFlag = (words: readonly string[], flag: string): string | null =>
-  words.includes(flag) ? (words[words.indexOf(flag) + 1] ?? null) : null
-
 /** Returns the recovery that kdr may start by itself, or the reason to end the loop. */
 const chooseRecovery = (state: DiagnosedState, takeOver: string | null): RecoveryRequest | RecoveryEnd => {
   const { openRun, diagnosis } = state
   const { verdict } = diagnosis
   if (openRun?.mayWork && openRun.id !== takeOver) return 'locked'
   // If the operator takes over a run that may still work, follow the diagnosis as if that run were not open.
-  const { next } = openRun?.mayWork ? diagnosis : state
+  const action = openRun?.mayWork ? diagnosis.recovery : state.action
   // Schemas may have been deleted on purpose, so a person must ask for their restore.
-  if (next.length === 0 && verdict === 'schema-registry' && diagnosis.storedData === 'missing') return 'decision'
-  if (next.length === 0) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
+  if (action === null && verdict === 'schema-registry' && diagnosis.storedData === 'missing') return 'decision'
+  if (action === null) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
 
-  // `next` is either `runs resume …` or `recover SCENARIO …`. Any other command, and a rebuild, is for a person.
-  const resumed = next[0] === 'runs' ? openRun : null
+  const [recovery, resumed] = action === 'resume' ? [null, openRun] : [action, null]
   // A person may have stopped a restore on purpose, so kdr continues it only after the failure of a node.
   if (resumed?.restore?.hadOutage && resumed.scenario !== null)
     return { scenario: resumed.scenario, broker: null, resume: resumed.id, isRestore: true }
-  const scenario = SCENARIOS.find(({ id }) => id === (resumed === null ? next[1] : resumed.scenario))
+  const scenario = SCENARIOS.find(({ id }) => id === (recovery ?? resumed)?.scenario)
   if (scenario === undefined || scenario.rebuilds === true) return 'decision'
   // The resume of a crashed restore would take its lock too, so the repair before it may.
-  const lockedBy = readFlag(next, '--take-over')
-  const takesLock = lockedBy !== null && lockedBy !== takeOver
-  if (takesLock && openRun?.restore === undefined) return 'decision'
-  const broker = readFlag(next, '--broker')
-  return {
-    scenario: scenario.id,
-    broker: broker === null ? null : Number(broker),
-    resume: resumed?.id ?? null,
-    ...(takesLock && { takeOver: lockedBy }),
-  }
+  const takesLock = resumed === null && openRun?.hasLock === true && openRun.id !== takeOver
+  if (takesLock && openRun.restore === undefined) return 'decision'
+  const request = { scenario: scenario.id, broker: recovery?.broker ?? null, resume: resumed?.id ?? null }
+  return takesLock ? { ...request, takeOver: openRun.id } : request
 }
 
 /** Tells whether waiting may help: an election may be under way, or replicas may be catching up by themselves. */
-const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, next, openRun }: DiagnosedState): boolean =>
-  next.length === 0 &&
+const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, action, openRun }: DiagnosedState): boolean =>
+  action === null &&
   isStoreVerdict !== true &&
   openRun?.mayWork !== true &&
   listRunningNodes(survey).length > 0 &&
@@ -256,14 +245,10 @@ const isRepetition = ({ scenario, broker, resume }: RecoveryRequest, earlier: Re
  * Advice with a further flag, such as --gone, is ignored, because a person must decide on it.
  */
 const findAdvisedRecovery = (attempt: RecoveryAttempt | undefined): RecoveryRequest | null => {
-  const words = (attempt && findRunEnd(attempt)?.advice?.command?.words) ?? []
-  const [command, name, ...otherWords] = omitBrokerFlags(omitFlags(words, ['--cluster']))
-  const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].some((each) => each === name))
-  const broker = words.includes('--broker') ? Number(readFlag(words, '--broker')) : null
-  const isPlainRecover = command === 'recover' && otherWords.length === 0 && !Number.isNaN(broker)
-  return isPlainRecover && scenario !== undefined && !scenario.rebuilds
-    ? { scenario: scenario.id, broker, resume: null }
-    : null
+  const advised = decodeRecovery(attempt && findRunEnd(attempt)?.advice?.command)
+  if (!advised?.isPlain) return null
+  const scenario = SCENARIOS.find(({ id, aliases = [] }) => [id, ...aliases].includes(advised.scenario))
+  return scenario && !scenario.rebuilds ? { scenario: scenario.id, broker: advised.broker, resume: null } : null
 }
 
 /** Lists the nodes that this run has started. */

@@ -16,6 +16,7 @@ import type { PlatformLocation } from '../model/location.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { RecoveryObjectives } from '../model/objectives.ts'
 import { DEPLOYING_TASKS, type RebuildQuery } from '../model/rebuild.ts'
+import type { Recovery } from '../model/recovery.ts'
 import type { Survey, SurveyAspect, Verdict } from '../model/survey.ts'
 import type { Fault } from '../ports/faults.ts'
 import type { PermissionScope } from '../ports/platform.ts'
@@ -233,12 +234,11 @@ export interface Scenario {
 const assignNamedBrokers = (now: Survey, { broker, gone }: RecoveryOptions): Survey =>
   assignBrokersToIdlessNodes(now, broker === null ? gone : [broker])
 
-/** Returns a test of whether the words after `kdr` run this scenario, and name no other broker than this run's. */
-const isCommandOf =
+/** Returns a test of whether a recovery is of this scenario, and names no other broker than this run's. */
+const isRecoveryOf =
   ({ id, aliases = [] }: Scenario) =>
-  (words: readonly string[], { broker }: RecoveryOptions): boolean =>
-    [id, ...aliases].some((name) => name === words[1]) &&
-    (broker === null || !words.includes('--broker') || words[words.indexOf('--broker') + 1] === `${broker}`)
+  (advised: Recovery, { broker }: RecoveryOptions): boolean =>
+    [id, ...aliases].includes(advised.scenario) && (broker === null || (advised.broker ?? broker) === broker)
 
 /** Turns a scenario into a runbook. */
 export const loadRunbook = async (
@@ -260,7 +260,7 @@ export const loadRunbook = async (
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
-    ...(!subject && { isOwnCommand: isCommandOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
+    ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),
     ...((rebuilds || subject === 'topic') && { checkOtherRuns: refuseSupersededRun }),

@@ -135,8 +135,8 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
       try {
         if (flags.repairsPartitions) return await recoverPartitions(life, given)
         const { end, exit, state: last } = await recoverAlone({ ...life, beside: () => life }, given)
-        const diagnosis = spellCommands([last.diagnosis.because, ...last.next, last.diagnosis.instead]).join(' ')
-        return { end, exitCode: EXIT_CODES[exit].code, diagnosis, next: last.next }
+        const diagnosis = spellCommands([last.diagnosis.because, ...last.view.next, last.diagnosis.instead]).join(' ')
+        return { end, exitCode: EXIT_CODES[exit].code, diagnosis, next: last.view.next }
       } catch (error) {
         return { end: kdr.isKilled ? 'killed' : 'crashed', exitCode: null, diagnosis: String(error) }
       }

@@ -45,7 +45,7 @@ export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessF
   const survey = { ...toKubernetesSurvey(makeHealthySurvey('zookeeper')), throttles: asKnown([]) }
   return {
     survey,
-    diagnosis: { verdict: claimGoodNews('healthy', SAMPLE_EVIDENCE), because: 'all is well', next: [] },
+    diagnosis: { verdict: claimGoodNews('healthy', SAMPLE_EVIDENCE), because: 'all is well', recovery: null },
     commands: {
       kafka: (tool: string, args: readonly string[], input?: KafkaToolInput) =>
         pipeToolInput([tool, ...args].join(' '), input),

@@ -9,6 +9,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, type UnknownValue } from '../../model/known.ts'
 import { type ClusterNode, toKafkaIdentity } from '../../model/node.ts'
+import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
@@ -114,11 +115,11 @@ export const withKafkaNodeList = (
 
 /** Replaces an advised `kdr recover`, which kdr would refuse, by `kdr show` with the same arguments. */
 const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
-  if (advice.next.length === 0) return advice
-  const show = formatKdrCommand(['show', ...advice.next.slice(1).filter((word) => word !== '--if-needed')])
+  if (advice.recovery === null) return advice
+  const show = formatKdrCommand(['show', ...listRecoveryArguments({ ...advice.recovery, ifNeeded: false })])
   return {
     ...advice,
-    next: [],
+    ...NO_RECOVERY,
     instead: advice.instead ?? advise`kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
   }
 }

@@ -9,6 +9,7 @@ import type { TargetIdentity } from '../../model/node.ts'
 import type { RecoveryObjectives } from '../../model/objectives.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
 import type { RebuildQuery } from '../../model/rebuild.ts'
+import type { Recovery } from '../../model/recovery.ts'
 import type { Survey, SurveyAspect, Verdict } from '../../model/survey.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -162,10 +163,10 @@ export interface Runbook<Options> {
   /** Adds to each survey what only the operator knows. */
   readonly amendSurvey?: (now: Survey, options: Options) => Survey
   /**
-   * Tells whether a command that the diagnosis advises is the one that runs this runbook. If this is omitted, kdr does
+   * Tells whether a recovery that the diagnosis advises is the one that this runbook runs. If this is omitted, kdr does
    * not diagnose the cluster to give advice at the end of the run.
    */
-  readonly isOwnCommand?: (words: readonly string[], options: Options) => boolean
+  readonly isOwnRecovery?: (recovery: Recovery, options: Options) => boolean
   /**
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */

@@ -26,6 +26,7 @@ import {
 } from '../../model/group-progress.ts'
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, findBrokerById, isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural } from '../../units.ts'
@@ -483,7 +484,7 @@ export const addClientReport = (ofServers: Diagnosis, report: ClientReport): Dia
     evidence: [evidenceFor(problem.verdict, stuck.text, 'OffsetFetch, ListOffsets'), ...diagnosis.evidence],
     compound: [problem.verdict],
     mainLayer: 'applications',
-    incidents: [{ ...problem, layer: 'applications', brokers: [], next: [], consequenceOf: null }],
+    incidents: [{ ...problem, layer: 'applications', brokers: [], ...NO_RECOVERY, consequenceOf: null }],
     doNot: [NO_USELESS_RESTART.text],
   }
 }

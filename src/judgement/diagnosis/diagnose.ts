@@ -19,6 +19,7 @@ import {
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
+import { NO_RECOVERY } from '../../model/recovery.ts'
 import {
   type Diagnosis,
   type DiagnosisClue,
@@ -94,7 +95,7 @@ const buildHealthyDiagnosis = (
     incidents: [],
     notSeen,
     doNot: [],
-    next: [],
+    ...NO_RECOVERY,
     instead: null,
   }
 }
@@ -127,7 +128,7 @@ const diagnoseProblem = (
 ): Diagnosis => {
   const diagnosis = buildProblemDiagnosis(match, evaluated, facts, table)
   // Find the rule whose recovery the diagnosis advises. It may be in another layer than `match`.
-  const layer = diagnosis.incidents.find(({ next }) => next === diagnosis.next)?.layer
+  const layer = diagnosis.incidents.find(({ recovery }) => recovery !== null && recovery === diagnosis.recovery)?.layer
   const advisingRule = [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)
   const decide = table.decisions.get(advisingRule?.answer.scenario ?? advisingRule?.row.scenario ?? '')
   if (advisingRule === undefined || decide === undefined) return diagnosis
@@ -197,12 +198,13 @@ const createRuleMatcher =
  * itself.
  */
 const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
-  const repair = diagnosis.verdict === 'unknown' || diagnosis.next[1] === 'zookeeper' ? findQuorumRepair(survey) : null
+  const repair =
+    diagnosis.verdict === 'unknown' || diagnosis.recovery?.scenario === 'zookeeper' ? findQuorumRepair(survey) : null
   if (repair === null) return diagnosis
   return {
     ...diagnosis,
     because: advise`${diagnosis.because}; ${repair.because}`,
-    next: [],
+    ...NO_RECOVERY,
     instead: formatManualRepair(repair),
   }
 }
@@ -231,11 +233,11 @@ const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
 
   const rollback = adviseLateRollback(survey)
   // When there is a recovery to advise, the screen does not show `instead`. So the rollback goes into the reason.
-  const hasRecovery = diagnosis.next.length > 0
+  const hasRecovery = diagnosis.recovery !== null
   const because = joinAdvice(compact([addCauses(diagnosis, survey), hasRecovery && rollback]), '; ')
   const withCauses = withDiagnosisReason(diagnosis, because)
   const badRollout = findBadRollout(survey)
-  if (badRollout !== null) return { ...withCauses, next: [], instead: badRollout.instead }
+  if (badRollout !== null) return { ...withCauses, ...NO_RECOVERY, instead: badRollout.instead }
   if (rollback !== null && !hasRecovery)
     return { ...withCauses, instead: joinAdvice(compact([withCauses.instead, rollback]), '; ') }
 

@@ -2,10 +2,11 @@
 // failure explains the others, what to run or to do by hand, and what not to do.
 //
 // kdr sees a cluster as layers that depend on each other, such as the quorum, the brokers and the schema registry. An
-// "incident" here is the failure of one layer. In its advice, `next` is the command to run, as the arguments after
-// `kdr`, and `instead` says what to do by hand.
+// "incident" here is the failure of one layer. In its advice, `recovery` is what to run, and `instead` says what to do
+// by hand.
 import { compact, omitUndefined, unique } from '../../collections.ts'
 import { advise, asNext, formatKdrCommand, kdr, type Message, uniqueMessages } from '../../model/advice.ts'
+import { NO_RECOVERY, nameRecovery } from '../../model/recovery.ts'
 import {
   DEPENDENCY_LAYERS,
   type Diagnosis,
@@ -17,7 +18,7 @@ import {
 } from '../../model/survey.ts'
 import { sortIds } from '../findings.ts'
 import { adviseOnForeignKraft, adviseRebuildOnNewDisks, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
-import { type DiagnosisFacts, type DiagnosisTableRule, nameDiagnosedBroker, type RuleResult } from './rules.ts'
+import type { DiagnosisFacts, DiagnosisTableRule, RuleResult } from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 import { listUnfinishedChecks } from './unknown.ts'
 import { RESTORE_METADATA_FIRST } from './warnings.ts'
@@ -35,12 +36,12 @@ const buildAdvice = (
 ): DiagnosisAdvice => {
   // `final` means that the metadata is lost for good.
   if (answer.final === true)
-    return { next: [], instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
+    return { ...NO_RECOVERY, instead: usesKraft(survey) ? adviseOnForeignKraft() : adviseOnLostZooKeeper() }
 
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)
     return {
-      next: [],
+      ...NO_RECOVERY,
       instead:
         answer.command === undefined
           ? answer.advice
@@ -48,14 +49,11 @@ const buildAdvice = (
     }
 
   const scenario = answer.scenario ?? rule.scenario
-  if (scenario === null) return { next: [], instead: rule.instead ?? null }
-  // The failure may have ended by the time the operator types the command. With `--if-needed`, the run then does not
-  // refuse. It releases any nodes that kdr keeps stopped, and verifies the cluster.
-  const ifNeeded = scenariosWithIfNeededFlag.has(scenario) ? ['--if-needed'] : []
-  const flags = scenariosWithBrokerFlag.has(scenario)
-    ? answer.brokers.slice(0, 1).flatMap(nameDiagnosedBroker)
-    : ifNeeded
-  return { next: ['recover', scenario, ...flags, ...cluster], instead: answer.byHand ?? null }
+  if (scenario === null) return { ...NO_RECOVERY, instead: rule.instead ?? null }
+  const broker = scenariosWithBrokerFlag.has(scenario) ? (answer.brokers[0] ?? null) : null
+  const ifNeeded = scenariosWithBrokerFlag.has(scenario) ? broker !== null : scenariosWithIfNeededFlag.has(scenario)
+  const recovery = { scenario, broker, ifNeeded, cluster: survey.target.cluster }
+  return { ...nameRecovery(recovery), instead: answer.byHand ?? null }
 }
 
 /** A rule of the diagnosis table (`row`) with its answer for this cluster. */
@@ -88,8 +86,8 @@ const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRu
 }
 
 /** Whether the quorum needs a repair by hand. Until that is done, no other recovery may run. */
-const isBlocking = ({ layer, verdict, next }: Incident): boolean =>
-  layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
+const isBlocking = ({ layer, verdict, recovery }: Incident): boolean =>
+  layer === 'quorum' && verdict !== 'at-risk' && recovery === null
 
 /** Removes the brokers' own command if the quorum is lost, because the quorum's recovery also starts them. */
 const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): readonly Incident[] => {
@@ -99,9 +97,11 @@ const deferToQuorumRecovery = (incidents: readonly Incident[], survey: Survey): 
     ? 'start no broker before the quorum has its metadata again'
     : advise`${asNext(formatQuorumCommand(usesKraft(survey) ? 'kraft' : 'zookeeper'))} also starts these brokers`
   // The recovery from a complete loss also builds a new quorum, so it need not wait for the quorum's repair by hand.
-  const waits = ({ layer, verdict, next }: Incident): boolean =>
-    layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
-  return incidents.map((each) => (waits(each) ? { ...each, next: [], instead, consequenceOf: quorum.verdict } : each))
+  const waits = ({ layer, verdict, recovery }: Incident): boolean =>
+    layer === 'brokers' && recovery !== null && !(verdict === 'complete-loss' && isBlocking(quorum))
+  return incidents.map((each) =>
+    waits(each) ? { ...each, ...NO_RECOVERY, instead, consequenceOf: quorum.verdict } : each,
+  )
 }
 
 /** Lists everything that the rules and the survey could not find out. */
@@ -163,7 +163,8 @@ export const buildProblemDiagnosis = (
   const isByHand =
     main.instead !== null && (match.answer.final === true || match.row.blocksAllBrokers === true || isBlocking(main))
   const firstToRecover = incidents.find(
-    ({ next, layer }) => !isByHand && next.length > 0 && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
+    ({ recovery, layer }) =>
+      !isByHand && recovery !== null && (!isKafkaFirst || layer === 'quorum' || layer === 'brokers'),
   )
 
   return {
@@ -183,7 +184,7 @@ export const buildProblemDiagnosis = (
     ...omitUndefined({ unfinishedRestore: match.answer.unfinishedRestore }),
     notSeen: listOpenQuestions(evaluated, survey),
     doNot: listWarnings([match, ...rulePerLayer], facts),
-    next: firstToRecover?.next ?? [],
+    ...nameRecovery(firstToRecover?.recovery ?? null),
     instead: main.instead,
   }
 }

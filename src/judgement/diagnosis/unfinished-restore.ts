@@ -2,7 +2,7 @@
 // are in the cluster itself: the fence, and the temporary settings that mark a topic as being loaded. The rule offers
 // choices instead of one command, because the same signs may be mere leftovers in a cluster that is in use again.
 import { compact } from '../../collections.ts'
-import { advise, kdr, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message, referTo } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isProbeTopic } from '../../model/partitions.ts'
 import type { Survey, UnfinishedRestore } from '../../model/survey.ts'
@@ -89,7 +89,7 @@ export const unfinishedRestoreRule: DiagnosisTableRule = {
     if (restore !== null)
       return {
         ...ruleMatches('at-risk', describeUnfinishedRestore(restore), 'DescribeAcls, DescribeConfigs'),
-        advice: describeChoices(),
+        advice: referTo('resume', describeChoices()),
         unfinishedRestore: restore,
         blocksServices: includesSchemas(survey, restore),
       }

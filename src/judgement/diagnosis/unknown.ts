@@ -13,6 +13,7 @@ import {
   spellCommands,
 } from '../../model/advice.ts'
 import { isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
+import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
@@ -77,7 +78,7 @@ export const buildUnknownDiagnosis = (
   incidents: [],
   notSeen: [because],
   doNot,
-  next: [],
+  ...NO_RECOVERY,
   instead,
 })
 

@@ -96,7 +96,7 @@ export interface StoredBackupDrill {
 
 export interface ReadinessFacts {
   readonly survey: Survey
-  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'next' | 'unfinishedRestore'>
+  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'recovery' | 'unfinishedRestore'>
   readonly commands: PlatformCommands
   /** The platform's settings for each node, such as probes and budgets. Null if the platform has no such settings. */
   readonly precautions: Known<readonly NodePrecautions[]> | null

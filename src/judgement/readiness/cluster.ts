@@ -258,7 +258,7 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
 ]
 
 const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAnswer => {
-  const { verdict, because, next, unfinishedRestore } = diagnosis
+  const { verdict, because, recovery, unfinishedRestore } = diagnosis
   // An unfinished restore has a check of its own.
   if (unfinishedRestore !== undefined) return null
   if (verdict === 'healthy')
@@ -269,7 +269,7 @@ const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAns
     )
   if (verdict === 'unknown') return unknownReadiness(because)
 
-  const fix = next.length > 0 ? 'repair it first' : advise`${kdrNext('diagnose')} says what to do`
+  const fix = recovery !== null ? 'repair it first' : advise`${kdrNext('diagnose')} says what to do`
   return failReadiness(
     advise`not healthy now (${nameVerdict(verdict, survey)}): ${because}`,
     fix,

@@ -61,18 +61,18 @@ export const diagnoseWithStore = async (
   signal: AbortSignal,
 ): Promise<Diagnosis> => {
   const diagnosis = diagnoseCluster(survey)
-  const { verdict, next, brokers } = diagnosis
+  const { verdict, recovery, brokers } = diagnosis
   const problem = world.ports.platform.listener?.current()?.problem
   // The platform, such as Strimzi, may supply the Kafka listener and the login. If kdr certainly cannot connect with
   // them (exit `usage`), report that as the cause, instead of whichever fact the diagnosis missed first.
   if (verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known)
     return { ...diagnosis, brokers: [], because: problem.message, instead: problem.hint ?? diagnosis.instead }
 
-  const needsKafkaRepair = isKafkaFailing(diagnosis) || (next.length > 0 && next[1] !== 'schema-registry')
+  const needsKafkaRepair = isKafkaFailing(diagnosis) || (recovery !== null && recovery.scenario !== 'schema-registry')
   const isKafkaUnseen = verdict === 'unknown' && (brokers.length > 0 || !hasFacts(survey, 'clusterId', 'partitions'))
   if (needsKafkaRepair || isKafkaUnseen) return diagnosis
 
-  const mayNeedRepair = next.length > 0 || verdict === 'unknown' || brokers.length > 0
+  const mayNeedRepair = recovery !== null || verdict === 'unknown' || brokers.length > 0
   const store = await compareWithStore(
     invocation,
     world,

@@ -19,7 +19,7 @@ import { valueForDisplay } from '../../model/known.ts'
 import type { ConfiguredObjectives } from '../../model/objectives.ts'
 import { formatMoveCommand } from '../../model/pair/move-command.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
-import type { Diagnosis, Survey } from '../../model/survey.ts'
+import { type Diagnosis, nameScenario, type Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { SCENARIOS } from '../../scenarios/index.ts'
@@ -99,19 +99,26 @@ const describeFailoverLoss = ({ at, lag, bookmarks, source }: MirrorGlance): str
 /** Lists the ways to restore service: the recovery that the diagnosis advises, a rebuild, and last a failover. */
 const listChoices = (
   glance: MirrorGlance,
-  { next }: Diagnosis,
+  { recovery }: Diagnosis,
+  survey: Survey,
   backedUpAt: Instant | null,
   configured?: ConfiguredObjectives,
 ): RecoveryChoice[] => {
   const backup = backedUpAt === null ? 'the last backup' : `the backup of ${formatUtcTime(backedUpAt)}`
-  const recoveries = SCENARIOS.filter(({ id }) => id === 'complete-loss' || (next[0] === 'recover' && id === next[1]))
+  const recoveries = SCENARIOS.filter(({ id }) => id === 'complete-loss' || id === recovery?.scenario)
   return [
     ...recoveries.toReversed().map(({ id, objectives }) => ({
-      command: ['recover', id, '--cluster', glance.source],
+      scenario: nameScenario(id, survey),
+      command: ['recover', nameScenario(id, survey), '--cluster', glance.source],
       rto: configured?.[id]?.rto ?? objectives.rto,
       loss: id === 'complete-loss' ? `loses the records after ${backup}` : 'keeps the records on the disks',
     })),
-    { command: ['failover', glance.pair.name], rto: glance.pair.objectives.rto, loss: describeFailoverLoss(glance) },
+    {
+      scenario: null,
+      command: ['failover', glance.pair.name],
+      rto: glance.pair.objectives.rto,
+      loss: describeFailoverLoss(glance),
+    },
   ]
 }
 
@@ -166,6 +173,8 @@ export const diagnoseMirror = (
     lag: valueForDisplay(reading.lag, null),
     advice: adviseOnMirror(state, reading, cluster),
     choices:
-      canFailOver && isClusterDown(diagnosis, survey) ? listChoices(reading, diagnosis, backedUpAt, objectives) : [],
+      canFailOver && isClusterDown(diagnosis, survey)
+        ? listChoices(reading, diagnosis, survey, backedUpAt, objectives)
+        : [],
   }
 }

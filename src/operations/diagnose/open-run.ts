@@ -12,6 +12,7 @@ import { readAdvice } from '../../engine/old-journals.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
+import type { Recovery } from '../../model/recovery.ts'
 import { type Diagnosis, needsServerRepair, type Survey } from '../../model/survey.ts'
 import type { RunLock, RunStore } from '../../ports/run-store.ts'
 import { isResumable, listRecentRuns, type RunSummary, readRunSummary } from '../../report/history.ts'
@@ -177,7 +178,7 @@ const findBrokerOfRun = (lines: readonly JournalLine[]): unknown =>
  * smallest. A half-recovered cluster looks like a smaller failure, so the run also covers the scenarios after its own.
  */
 const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean => {
-  const { verdict, brokers, next, unfinishedRestore } = diagnosis
+  const { verdict, brokers, recovery, unfinishedRestore } = diagnosis
   const scenario = findScenarioOfRun(summary)
   if ((needsRunningServers(summary) || isAbandoning(summary)) && needsServerRepair(diagnosis)) return false
   if (verdict === 'healthy' || scenario?.rebuilds === true || isAbandoning(summary)) return true
@@ -191,7 +192,9 @@ const repairsDiagnosis = (summary: RunSummary, diagnosis: Diagnosis): boolean =>
   }
 
   // Lagging replicas (`at-risk`) have no command of their own. Treat them as the scenario `partitions`.
-  const advised = SCENARIOS.find(({ id }) => id === (next[1] ?? (verdict === 'at-risk' ? 'partitions' : null)))
+  const advised = SCENARIOS.find(
+    ({ id }) => id === (recovery?.scenario ?? (verdict === 'at-risk' ? 'partitions' : null)),
+  )
   // The Schema Registry is outside that order, because no recovery of brokers repairs it.
   if (advised === undefined || advised.verdict === 'schema-registry') return advised === scenario
   return SCENARIOS.indexOf(advised) >= SCENARIOS.indexOf(scenario)
@@ -217,6 +220,8 @@ const awaitsVerification = (summary: RunSummary): boolean => {
  */
 export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'> {
   readonly run: OpenRun
+  /** What `next` does, or null if it changes nothing. */
+  readonly action: Recovery | 'resume' | null
   /** A description of the run: who runs it, since when, and how it ended. */
   readonly text: Message
 }
@@ -242,13 +247,13 @@ const NO_SECOND_RECOVERY_WARNING = 'do not start another recovery or repair by h
 /** Adapts the advice of a diagnosis to the open run. Returns null if the run does not matter for this diagnosis. */
 export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant): RunAdvice | null => {
   const { id, state, by, hasLock, summary } = run
-  const { next, instead, doNot } = diagnosis
-  const unchanged = { run, next, instead, doNot, text: describeRun(run, now) }
+  const { recovery, next, instead, doNot } = diagnosis
+  const base = { run, action: null, next: [], instead, doNot, text: describeRun(run, now) }
   const takeOver = hasLock ? ['--take-over', id] : []
   if (state === 'running') {
-    const warned = { ...unchanged, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
+    const warned = { ...base, doNot: [NO_SECOND_RECOVERY_WARNING, ...doNot] }
     return summary === null
-      ? { ...warned, next: [], instead: `wait until that run has ended, or ask ${by}` }
+      ? { ...warned, instead: `wait until that run has ended, or ask ${by}` }
       : { ...warned, next: ['runs', 'show', id, '--follow'], instead: null }
   }
 
@@ -268,26 +273,27 @@ export const adviseWithRun = (diagnosis: Diagnosis, run: OpenRun, now: Instant):
     const command = shouldResume ? resume : next
     const otherwise =
       command.length === 0 ? '' : advise`. If it does not: ${formatKdrCommand([...command, ...takeOver])}`
-    return { ...unchanged, next: [], instead: advise`ask ${by} whether that run still works${otherwise}` }
+    return { ...base, instead: advise`ask ${by} whether that run still works${otherwise}` }
   }
 
-  if (shouldResume) return { ...unchanged, next: resume, instead: null }
+  if (shouldResume) return { ...base, action: 'resume', next: resume, instead: null }
   // The restore must still be finished, but a resume would fail again at the same step.
   if (wouldRepair && isRestoring(resumable))
-    return { ...unchanged, next: [], instead: advise`repair what ended that run, then: ${formatKdrCommand(resume)}` }
+    return { ...base, instead: advise`repair what ended that run, then: ${formatKdrCommand(resume)}` }
   if (diagnosis.verdict === 'healthy' && !hasLock) return null
 
   // Mention a later resume if the run is an unfinished restore, or if the diagnosis has no other recovery to offer.
   const isForLater =
-    resumable !== null && (isRestoring(resumable) || (next.length === 0 && canEndDifferently(resumable)))
+    resumable !== null && (isRestoring(resumable) || (recovery === null && canEndDifferently(resumable)))
   const remarks = compact([
-    hasLock && `It still has the lock${next.length === 0 ? `: a recovery needs --take-over ${id}` : ''}`,
+    hasLock && `It still has the lock${recovery === null ? `: a recovery needs --take-over ${id}` : ''}`,
     isForLater && advise`To continue it later: ${formatKdrCommand(resume)}`,
   ])
 
   return {
-    ...unchanged,
-    text: joinAdvice([unchanged.text, ...remarks], '. '),
-    next: next.length === 0 ? next : [...next, ...takeOver],
+    ...base,
+    action: recovery,
+    text: joinAdvice([base.text, ...remarks], '. '),
+    next: recovery === null ? next : [...next, ...takeOver],
   }
 }

@@ -42,6 +42,8 @@ interface DiagnosedCluster {
 
 /** One way to bring the service back. */
 export interface RecoveryChoice {
+  /** The scenario under its name on this cluster, or null for the failover. */
+  readonly scenario: string | null
   /** The arguments after kdr. */
   readonly command: readonly string[]
   /** The time that this way may take, as its recovery time objective. */
@@ -69,6 +71,7 @@ export interface MirrorDiagnosis<Text = Message> {
  * in `diagnosis` do not.
  */
 export interface DiagnosisView extends DiagnosedCluster, Pick<Spelt<Diagnosis>, 'doNot' | 'next' | 'instead'> {
+  readonly action: RunAdvice['action']
   readonly survey: Survey
   readonly diagnosis: Spelt<Diagnosis>
   /** The diagnosis of the servers alone, without the findings about clients. kdr chooses recoveries by this one. */
@@ -120,13 +123,7 @@ export const buildDiagnosisView = (
     serverDiagnosis,
     clients,
     impact: computeClientImpact(survey, diagnosis, clients.findings),
-    mirror: mirror && {
-      ...mirror,
-      choices: mirror.choices.map((choice) => ({
-        ...choice,
-        command: nameNextCommand(choice.command, survey),
-      })),
-    },
+    mirror,
     run: runAdvice?.text ?? null,
     doNot,
     next: addSelection(next, selection),
@@ -138,6 +135,7 @@ export const buildDiagnosisView = (
     ...cluster,
     ...spellCommands(texts, selection),
     survey,
+    action: runAdvice === null ? serverDiagnosis.recovery : runAdvice.action,
     verdictFinding: findVerdictFinding(serverDiagnosis, clients)?.kind ?? null,
     openRun: runAdvice?.run ?? null,
     advice: repair === null ? null : toAdviceRecord(repair),

@@ -416,7 +416,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       if (unread !== null) return unread
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
       // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.
-      if (world.diagnose(now).next[1] === 'disk-full') return { blocked }
+      if (world.diagnose(now).recovery?.scenario === 'disk-full') return { blocked }
       return { blocked, hint: adviseOnMissingBrokers(now, ids) }
     },
     preview: ({ brokers }) => advise`repair first: ${joinAdvice(brokers, '; ')}`,

@@ -207,7 +207,7 @@ const requireRoomForDeadBrokers = (listDiskSteps: () => readonly DiskSteps[]): S
       if (left.length === 0) return { nothing: 'no broker is down because of a full disk' }
 
       // If the diagnosis recommends `kdr recover disk-full` next, give no hint: that command lists the options.
-      if (world.diagnose(now).next[1] === 'disk-full') return { blocked: describeFullDisks(brokers) }
+      if (world.diagnose(now).recovery?.scenario === 'disk-full') return { blocked: describeFullDisks(brokers) }
       const full = (await Promise.all(left.map((steps) => readStillFullDisk(world, now, steps)))).flat()
       return full.length === 0 ? { blocked: describeFullDisks(brokers) } : explainNoRoom(full)
     },

@@ -381,7 +381,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       const blocked = advise`the quorum is back, but not every broker: ${joinAdvice(left, '; ')}`
       // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, or elect leaders.
       // `next` has the words of the command that the diagnosis recommends, such as `recover disk-full`.
-      if (['disk-full', 'multi-broker'].includes(world.diagnose(now).next[1] ?? '')) return { blocked }
+      if (['disk-full', 'multi-broker'].includes(world.diagnose(now).recovery?.scenario ?? '')) return { blocked }
 
       return { blocked, hint: adviseOnMissingBrokers(now, ids) }
     },

@@ -52,8 +52,8 @@ import type { NodeTarget } from '../nodes.ts'
 import type { RegistryDecision } from './assess.ts'
 
 /** Returns the command that repairs Kafka: the diagnosed recovery, or else one that shows the topic. */
-const formatRepairCommand = ({ verdict, next }: Diagnosis, now: Survey, describeTopic: string): Message =>
-  next.length > 0 && verdict !== 'schema-registry' ? formatKdrCommand(nameNextCommand(next, now)) : describeTopic
+const formatRepairCommand = ({ verdict, recovery, next }: Diagnosis, now: Survey, describeTopic: string): Message =>
+  recovery && verdict !== 'schema-registry' ? formatKdrCommand(nameNextCommand(next, now)) : describeTopic
 
 const REGISTRY_DEPENDENCIES =
   'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'

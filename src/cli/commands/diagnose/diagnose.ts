@@ -122,7 +122,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     clients: clients.findings,
     evidence,
     compound,
-    incidents: incidents.map((incident) => ({ ...incident, next: addSelection(incident.next, view.selection) })),
+    incidents: incidents.map(({ recovery, ...rest }) => ({ ...rest, next: addSelection(rest.next, view.selection) })),
     notSeen,
     notChecked: listNotChecked(survey),
     nodes: listIdentifiedNodes(survey),

@@ -90,7 +90,7 @@ const listOtherFailures = ({ diagnosis, survey }: DiagnosisView): readonly Scree
   const others = diagnosis.incidents.filter(({ layer }) => layer !== diagnosis.mainLayer)
   const affected = others.flatMap((each) => (each.consequenceOf === null ? [] : nameAffectedPart(each, survey)))
   // The failure that the next command repairs is labelled `First:`.
-  const repairedFirst = diagnosis.next.length > 0 ? diagnosis.incidents.find(({ next }) => next.length > 0) : undefined
+  const repairedFirst = diagnosis.recovery && diagnosis.incidents.find(({ recovery }) => recovery !== null)
   const separate = others.filter(({ consequenceOf }) => consequenceOf === null)
   return compact<ScreenEntry>([
     affected.length > 0 && ['', `also affected: ${affected.join('; ')}`],
@@ -158,7 +158,7 @@ const listWarningEntries = ({ doNot }: DiagnosisView, limit?: number): readonly 
 
 /** Formats the details for -v: the clues for and against the verdict, what kdr could not see, and the nodes. */
 const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): readonly string[] => {
-  const { verdict, evidence, notSeen, incidents, next, instead } = diagnosis
+  const { verdict, evidence, notSeen, incidents, recovery, instead } = diagnosis
   const listClues = (side: 'for' | 'against'): readonly string[] =>
     evidence
       .filter((item) => side in item)
@@ -178,7 +178,7 @@ const formatEvidence = ({ diagnosis, survey }: DiagnosisView, columns: number): 
     ['Unknown:', compact([...notSeen.filter((text) => text !== diagnosis.because), noId])],
     ['Not checked:', listNotChecked(survey)],
     ['Nodes:', describeIdentifiedNodes(survey)],
-    ['Without kdr:', compact([next.length > 0 && instead])],
+    ['Without kdr:', compact([recovery && instead])],
   ]
   return lists.flatMap(([head, items]) =>
     items.length === 0 ? [] : [head, ...items.flatMap((text) => wrapText(text, columns, '  - ', '    '))],
@@ -216,11 +216,10 @@ const fitAdvice = (
  * failover appears only here and never as `Next:`, because it loses records.
  */
 const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, width: number): readonly string[] =>
-  (mirror?.choices ?? []).flatMap(({ command, rto, loss }, at) => {
-    const isFailover = command[0] === 'failover'
-    const what = isFailover ? `failover to ${mirror?.target}` : command[1]
+  (mirror?.choices ?? []).flatMap(({ scenario, command, rto, loss }, at) => {
+    const what = scenario ?? `failover to ${mirror?.target}`
     const lines = wrapText(`${what}: target ${formatDuration(rto)}; ${loss}`, width, '', '  ')
-    const commandLines = isFailover ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
+    const commandLines = scenario === null ? [`  ${style.bold(spellCommand({ words: command }, selection))}`] : []
     return labelLines(at === 0 ? 'Choice:' : 'Or:', [...lines, ...commandLines])
   })
 

@@ -13,6 +13,7 @@ import { describeDifferingLists } from '../../../judgement/schema-registry.ts'
 import { UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
 import { advise, formatKdrCommand, kdr, type Message } from '../../../model/advice.ts'
 import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
+import { listRecoveryArguments } from '../../../model/recovery.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
 import { hasFailedWrite, type WriteTest } from '../../../model/write-test.ts'
 import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
@@ -76,15 +77,16 @@ const supersedeRunAdvice = (session: LoopSession): void => {
 
 /** Extracts from a diagnosis what the loop needs to decide on the next recovery. */
 export const toDiagnosedState = (view: DiagnosisView): ViewedState => {
-  const { survey, serverDiagnosis, clients, next, openRun } = view
+  const { survey, serverDiagnosis, clients, action, openRun } = view
   return {
     view,
     survey,
     diagnosis: serverDiagnosis,
     clientsNeedRepair: clients.findings.some(needsRepair),
-    next,
+    action,
     openRun: openRun && {
       id: openRun.id,
+      hasLock: openRun.hasLock,
       scenario: openRun.summary?.started?.scenario ?? null,
       mayWork: openRun.state === 'running' || openRun.state === 'unknown',
       ...(openRun.summary &&
@@ -142,13 +144,7 @@ const runRecovery = async (
   // A restore starts no groups of brokers, and a plain one has no scenario.
   const starts = isRestore ? { words: [], options: {} } : pickStartFlags(resolveScenario(scenario), options)
   const { run, mirror, survey } = state.view
-  const recoverWords = [
-    'recover',
-    scenario,
-    ...(broker === null ? [] : ['--broker', String(broker)]),
-    '--if-needed',
-    ...starts.words,
-  ]
+  const recoverWords = ['recover', ...listRecoveryArguments({ scenario, broker, ifNeeded: true }), ...starts.words]
   const command =
     resume === null ? formatKdrCommand(nameNextCommand(recoverWords, survey)) : kdr('runs', 'resume', resume)
   // If the cluster has a standby, the last of its choices is the failover.
@@ -175,7 +171,7 @@ const runRecovery = async (
   const events: RunEvent[] = []
   // A resume has no dry run. A dry run of a new recovery cannot stand in for it here, because it would refuse a
   // half-repaired cluster.
-  if (options.dryRun && resume !== null && state.diagnosis.next[1] !== scenario) {
+  if (options.dryRun && resume !== null && state.diagnosis.recovery?.scenario !== scenario) {
     printNotes(session, 'A resume has no dry run.', advise`Record: ${kdr('runs', 'show', resume)}`)
     return { exit: 'ok' as const, events }
   }

@@ -248,7 +248,11 @@ const WEAK: readonly (readonly [id: string, severity: string, what: string, fact
     'critical',
     'a broker that is down',
     makeReadyFacts({
-      diagnosis: { verdict: 'single-broker', because: 'broker 1 is down', next: ['recover', 'single-broker'] },
+      diagnosis: {
+        verdict: 'single-broker',
+        because: 'broker 1 is down',
+        recovery: { scenario: 'single-broker', broker: 1 },
+      },
     }),
   ],
 ]

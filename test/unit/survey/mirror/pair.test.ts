@@ -336,7 +336,10 @@ describe('kdr readiness on a primary and a standby cluster', () => {
 
 describe('kdr diagnose on a primary and a standby cluster', () => {
   const diagnose = async ({ ports }: TestPair, cluster: string, verdict: string) => {
-    const diagnosis = { verdict, next: verdict === 'healthy' ? [] : ['recover', verdict] } as unknown as Diagnosis
+    const diagnosis = {
+      verdict,
+      recovery: verdict === 'healthy' ? null : { scenario: verdict },
+    } as unknown as Diagnosis
     const seen = { cluster, diagnosis, survey: makeHealthySurvey('zookeeper') }
     return diagnoseMirror(SETTINGS, await glanceAtPair(ports, 1000, NO_ABORT), seen, MEMORY_EPOCH)
   }
@@ -348,11 +351,13 @@ describe('kdr diagnose on a primary and a standby cluster', () => {
     pair.a.isDown = true
     expect((await diagnose(pair, 'east', 'complete-loss')).choices).toEqual([
       {
+        scenario: 'complete-loss',
         command: ['recover', 'complete-loss', '--cluster', 'east'],
         rto: 14_400_000,
         loss: 'loses the records after the backup of 2027-01-15 08:00:00Z',
       },
       {
+        scenario: null,
         command: ['failover', 'shop'],
         rto: 900_000,
         loss: 'loses the records after 2027-01-15 08:09:59Z; east worked for at least 41 s longer',

@@ -10,7 +10,7 @@ type OwnErrorCode =
   | 'bad-selector' | 'bad-snapshot' | 'bad-store' | 'bad-survey' | 'beyond-end' | 'bookmarks-refused'
   | 'broker-not-ready' | 'broker-not-registered' | 'broker-refused' | 'broker-silent' | 'broker-unreachable'
   | 'chain-broken' | 'claim-changed' | 'claim-unreadable' | 'closed' | 'cluster-ambiguous' | 'cluster-not-found'
-  | 'cluster-not-seen' | 'codec-unavailable' | 'codec-unknown' | 'compose-failed' | 'compose-missing'
+  | 'cluster-not-seen' | 'codec-unknown' | 'compose-failed' | 'compose-missing'
   | 'config-ambiguous' | 'config-exists' | 'config-not-found' | 'config-unreadable' | 'config-unwritable' | 'conflict'
   | 'connect-failed' | 'connect-forbidden' | 'connect-odd-answer' | 'connect-refused' | 'connect-silent'
   | 'connect-unreachable' | 'copy-too-large' | 'corrupt-batch' | 'data-unreachable' | 'declined' | 'deletes-claims'
@@ -55,7 +55,7 @@ type OwnErrorCode =
   | 'too-few-brokers' | 'too-many-requests' | 'topic-not-created' | 'topic-not-settled' | 'transactions-incomplete'
   | 'unit-masked' | 'units-bound' | 'unknown-cipher' | 'unknown-kind' | 'url-lacking' | 'usage' | 'worker-ended'
   | 'workload-changed' | 'workload-lost' | 'write-denied' | 'write-failed' | 'wrong-key' | 'zookeeper-error'
-  | 'zookeeper-login' | 'zookeeper-no-auth' | 'zookeeper-unreachable' | 'zstd-unsupported'
+  | 'zookeeper-login' | 'zookeeper-no-auth' | 'zookeeper-unreachable'
 
 /**
  * Every code of a `KdrError`. Kafka's errors have their names, such as `kafka-not-controller`, and those of the Schema

@@ -76,13 +76,6 @@ const writeSampleBackup = async (
   await store.close()
 }
 
-/** Node 20 cannot compress with zstd, so this is a frame with one stored block. */
-const makeZstdFrame = (data: Buffer): Buffer => {
-  const head = Buffer.from([0x28, 0xb5, 0x2f, 0xfd, 0x20, data.length, 0, 0, 0])
-  head.writeUIntLE(data.length * 8 + 1, 6, 3)
-  return Buffer.concat([head, data])
-}
-
 const checkBatchDecoding = (codec: number) => async (kdr: BundledKdr) => {
   const batch = (base: bigint, count: number): Buffer => {
     const records = Array.from({ length: count }, (_, at) =>
@@ -90,12 +83,7 @@ const checkBatchDecoding = (codec: number) => async (kdr: BundledKdr) => {
     )
     const [plain] = encodeBatches(records, { codec: 0, maxBytes: 1000 })
     const payload = plain?.batch.subarray(BATCH_FIELD_OFFSET.records) ?? Buffer.alloc(0)
-    return makeRawBatch(
-      base,
-      count,
-      codec === CODEC_ZSTD ? makeZstdFrame(payload) : compressRecords(codec, payload),
-      codec,
-    )
+    return makeRawBatch(base, count, compressRecords(codec, payload), codec)
   }
   await writeSampleBackup(kdr, `codec-${codec}`, { batch })
   expect(await expectSuccess(kdr, `backup verify latest --store codec-${codec} --level record`)).toContain(
@@ -344,8 +332,7 @@ export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promis
   '@azure/storage-blob': checkAzureContainer,
   '@node-rs/crc32 snappy': checkBatchDecoding(2),
   'lz4-napi': checkBatchDecoding(3),
-  // From Node 22.15 on, kdr uses Node's own zstd.
-  fzstd: checkBatchDecoding(CODEC_ZSTD),
+  '@toondepauw/node-zstd': checkBatchDecoding(CODEC_ZSTD),
   'age-encryption': checkDecryption,
   avsc: checkAvroDecoding,
   chalk: async (kdr) =>

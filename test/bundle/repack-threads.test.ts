@@ -5,7 +5,6 @@ import type { Worker } from 'node:worker_threads'
 import { expect, it, onTestFinished } from 'vitest'
 import { openRepackPool, repackInThread } from '../../src/backup/restore/repack-threads.ts'
 import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
-import { canCompressWith } from '../../src/model/batches/compression.ts'
 import { repackBatches } from '../../src/model/batches/repack.ts'
 import { makeTinyBatches } from '../helpers/batches.ts'
 
@@ -17,7 +16,7 @@ const [threadFile = ''] = readdirSync(PARTS)
   )
 
 const OPTIONS = { averageBatchBytes: 200, skip: 3, toTime: null }
-const segment = Buffer.concat([0, 1, 2, 3, 4].filter(canCompressWith).flatMap((codec) => makeTinyBatches(100, codec)))
+const segment = Buffer.concat([0, 1, 2, 3, 4].flatMap((codec) => makeTinyBatches(100, codec)))
 
 it('repacks every codec in the built thread, from shared and from other memory', async () => {
   const pool = openRepackPool(new URL(threadFile, PARTS))

@@ -18,7 +18,6 @@ import { createSharedSignal } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { retry } from '../../ports/retry.ts'
 import { formatInstant, type Instant, type Millis, minutes, plural } from '../../units.ts'
-import { requireCompressionSupport } from '../format/compression.ts'
 import { buildMetadataEntries, CUT_ENTRY_PATH, METADATA_ENTRY_PATHS } from '../format/layout.ts'
 import {
   type ArchiveManifest,
@@ -271,7 +270,6 @@ const chooseChainId = async (
  */
 export const prepareBackup = async (context: BackupContext, supervisor?: BackupSupervisor): Promise<PreparedBackup> => {
   const { options, ports, report, signal } = context
-  requireCompressionSupport(options.compression)
   if (options.parallel < 1)
     throw new KdrError('kdr must read at least one partition at a time', { code: 'bad-parallel', exit: 'usage' })
 

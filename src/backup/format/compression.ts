@@ -4,31 +4,13 @@
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { sumBy } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
-import { decompressZstdInJs } from '../../model/batches/compression.ts'
+import { computeZstdMaxSize, loadZstd } from '../../model/batches/zstd.ts'
 import { MIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 import type { ParsedSegmentPath } from './layout.ts'
 import type { ArchiveCompression } from './manifest.ts'
 
 type ZlibTransform = (data: Buffer, options: object, done: (error: Error | null, result: Buffer) => void) => void
-
-/** node:zlib has zstd since Node 22.15 and 23.8. The types for Node 20 do not have it yet. */
-const zstd = zlib as unknown as {
-  readonly zstdCompress?: ZlibTransform
-  readonly zstdDecompress?: ZlibTransform
-  readonly zstdDecompressSync?: typeof zlib.gunzipSync
-}
-
-/** Throws `zstd-unsupported` (exit 2) if this Node cannot write zstd. */
-export const requireCompressionSupport = (compression: ArchiveCompression | 'auto'): void => {
-  if (compression !== 'zstd' || zstd.zstdCompress !== undefined) return
-  throw new KdrError('compression zstd needs Node 22.15 or later', {
-    code: 'zstd-unsupported',
-    exit: 'usage',
-    hint: 'use --compression auto, gzip or none, or run kdr with a newer Node',
-  })
-}
 
 /**
  * How many bytes of a segment the producers have compressed with each codec, indexed by Kafka's number for the codec.
@@ -38,48 +20,56 @@ type BytesByCodec = readonly (number | undefined)[]
 
 /**
  * Returns the compression that `--compression auto` chooses for a segment: `none` if the producers have already
- * compressed most of its bytes, and otherwise `gzip`.
+ * compressed most of its bytes, and otherwise `zstd`.
  */
 export const chooseAutoCompression = ([plain = 0, ...compressed]: BytesByCodec): ArchiveCompression =>
-  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none'
+  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'zstd' : 'none'
 
 export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> =>
   promisify<Buffer, object, Buffer>(transform)(data, options)
 
-export const compressZstd = (content: Buffer): Promise<Buffer> => {
-  requireCompressionSupport('zstd')
-  return runZlib(zstd.zstdCompress as ZlibTransform, content, {})
-}
+export const compressZstd = (content: Buffer): Promise<Buffer> => loadZstd().encoder.encode(content)
 
 export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
 /**
- * The largest segment that is decompressed in the main thread. Up to this size, handing the work to zlib's thread pool
+ * The largest segment that is decompressed in the main thread. Up to this size, handing the work to Node's thread pool
  * costs more than it saves.
  */
 const MAX_SYNC_DECOMPRESS_BYTES = MIB / 2
 /** The largest chunk of zlib's output. A usual segment fits in one: joining several would double the garbage. */
 const MAX_OUTPUT_CHUNK_BYTES = 16 * MIB
 
-/** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
+const decompressGzip = async (content: Buffer, bytes: number): Promise<Buffer> => {
+  // zlib always allocates a whole chunk. So the chunk size is fitted to the segment, because a restore may read
+  // thousands of small ones.
+  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MAX_OUTPUT_CHUNK_BYTES, bytes + 64) }
+  return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? zlib.gunzipSync(content, limits) : runZlib(zlib.gunzip, content, limits)
+}
+
+/** zstd may end a block after 8 of its 128 KiB. So the blocks of a segment have room for this many times its size. */
+const MAX_ZSTD_BLOCK_SLACK = 16
+
+const decompressZstd = async (content: Buffer, bytes: number): Promise<Buffer> => {
+  if (computeZstdMaxSize(content) > MAX_ZSTD_BLOCK_SLACK * bytes + MIB / 2) throw new RangeError('too many blocks')
+  const { decoder } = loadZstd()
+  return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? decoder.decodeSync(content) : decoder.decode(content)
+}
+
+/**
+ * Decompresses the content of an entry. `bytes` is its size in the manifest, which limits the memory. The caller must
+ * compare the two sizes. Throws ArchiveDamageError.
+ */
 export const decompressSegment = async (
   codec: ParsedSegmentPath['codec'],
   content: Buffer,
   bytes: number,
 ): Promise<Buffer> => {
   if (codec === null) return content
-  // zlib always allocates a whole chunk. So the chunk size is fitted to the segment, because a restore may read
-  // thousands of small ones.
-  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: Math.min(MAX_OUTPUT_CHUNK_BYTES, bytes + 64) }
-  const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
-  const transformSync = codec === 'gz' ? zlib.gunzipSync : zstd.zstdDecompressSync
-
+  // A library that cannot be loaded is no damage of the archive.
+  if (codec === 'zst') loadZstd()
   try {
-    // A Node without zstd falls back on the decoder in JavaScript.
-    if (transform === undefined || transformSync === undefined) return decompressZstdInJs(content, bytes)
-    return bytes <= MAX_SYNC_DECOMPRESS_BYTES
-      ? transformSync(content, limits)
-      : await runZlib(transform, content, limits)
+    return await (codec === 'gz' ? decompressGzip : decompressZstd)(content, bytes)
   } catch (error) {
     throw new ArchiveDamageError(
       error instanceof RangeError
@@ -116,7 +106,6 @@ export interface CompressionPolicy {
  */
 export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'): CompressionPolicy => {
   if (requested !== 'auto') return { choose: () => requested, settle: () => undefined }
-  const best = zstd.zstdCompress === undefined ? 'gzip' : 'zstd'
   let isCompressing = false
   let segmentsToSkip = 0
   let backoff = 0
@@ -136,7 +125,7 @@ export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'):
       }
 
       isCompressing = true
-      return best
+      return 'zstd'
     },
     settle: (chosen, bytes, written) => {
       if (chosen === 'none') return

@@ -7,7 +7,6 @@
 import { crc32 } from 'node:zlib'
 import { groupBy, sumBy } from '../../collections.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
-import { CODEC_GZIP, canCompressWith } from '../../model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
@@ -92,7 +91,7 @@ const MAX_BATCH_BYTES = 512 * KIB
 const encodeSegment = (records: readonly DecodedRecord[], codec: number): Buffer => {
   // Split the records into runs of consecutive offsets. Within a run, the offset minus the index is the same.
   const runs = groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
-  const options = { codec: canCompressWith(codec) ? codec : CODEC_GZIP, maxBytes: MAX_BATCH_BYTES }
+  const options = { codec, maxBytes: MAX_BATCH_BYTES }
   const batches = [...runs.values()].flatMap((run) =>
     encodeBatches(
       run.map(([, record]) => record),

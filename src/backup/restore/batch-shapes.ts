@@ -3,18 +3,11 @@
 import { groupBy, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
-import {
-  CODEC_GZIP,
-  CODEC_LZ4,
-  CODEC_SNAPPY,
-  CODEC_ZSTD,
-  canCompressWith,
-  decompressRecords,
-} from '../../model/batches/compression.ts'
+import { CODEC_GZIP, CODEC_LZ4, CODEC_SNAPPY, CODEC_ZSTD, decompressRecords } from '../../model/batches/compression.ts'
 import { chooseCodec } from '../../model/batches/merger.ts'
 import { isCostlyToRepack, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import { KIB, MIB, plural } from '../../units.ts'
+import { KIB, MIB } from '../../units.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { computeAverageBatchBytes } from './batch-feed.ts'
 import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
@@ -141,17 +134,4 @@ export const computeLoadWeight = ({ bytes, batches, records, codec, expansion, i
   const costs = CODEC_COSTS[codec] ?? UNCOMPRESSED_COSTS
   const repacking = isRepacked ? (batches * costs.batch) / bytes + expansion * costs.repack : 0
   return 1 + (records * RECORD_COST) / bytes + expansion * costs.check + repacking
-}
-
-/** Returns a note for the operator if kdr must repack zstd batches on a Node that cannot write them, or else null. */
-export const describeZstdFallback = (
-  shapes: Iterable<BatchShape>,
-  canWriteZstd: boolean = canCompressWith(CODEC_ZSTD),
-): string | null => {
-  const topics = canWriteZstd ? 0 : [...shapes].filter((each) => each.codec === CODEC_ZSTD && each.isRepacked).length
-  if (topics === 0) return null
-  return (
-    `in ${plural(topics, 'topic')}, records that were compressed with zstd are restored with gzip, which is ` +
-    'slow: only Node 22.15 or later has zstd'
-  )
 }

@@ -156,7 +156,7 @@ function* buildTarEntry(path: string, bytes: number, mtime: number, content: Ite
 const ALL_PARTS: ArchivePartRange = { first: 1, count: null }
 
 /**
- * Begins a new archive in the store. Throws the store's errors, `zstd-unsupported` and the signal's reason. After an
+ * Begins a new archive in the store. Throws the store's errors and the signal's reason. After an
  * error, the caller must call `abandon` to delete the archive. `finish` does this itself.
  */
 export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSignal): ArchiveWriter => {

@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import nodeModule from 'node:module'
 import { crc32c } from '../../model/batches/batch.ts'
-import { canCompressWith } from '../../model/batches/compression.ts'
+import { loadAllCodecs } from '../../model/batches/compression.ts'
 
 type PartImport = () => Promise<unknown>
 /**
@@ -12,8 +12,6 @@ type PartImport = () => Promise<unknown>
  * its source, as in tests.
  */
 type BundleGlobals = { readonly kdrParts?: PartImport[] }
-/** The ids of the compression codecs that load native binaries: snappy and lz4. */
-const NATIVE_CODEC_IDS = [2, 3]
 
 type ModuleHook = (
   name: string,
@@ -66,9 +64,9 @@ let isPreloaded = false
 
 /** Loads the native libraries and all parts of the bundle. Calling it again does no harm. */
 export const preloadAllModules = async (): Promise<void> => {
-  // These two calls have no other purpose than to load the native libraries.
+  // This call has no other purpose than to load the native library.
   crc32c(new Uint8Array())
-  NATIVE_CODEC_IDS.map(canCompressWith)
+  loadAllCodecs()
   const parts = (globalThis as BundleGlobals).kdrParts
   if (parts === undefined || isPreloaded) return
   if (registerHooks === undefined) await importAllParts(parts)

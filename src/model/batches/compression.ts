@@ -6,6 +6,7 @@ import { gunzipSync, gzipSync } from 'node:zlib'
 import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { KIB, MIB } from '../../units.ts'
+import { computeZstdMaxSize, loadZstd } from './zstd.ts'
 
 /** In snappy, 3 bytes can copy 64 bytes: blocks never expand more than this. */
 const MAX_SNAPPY_RATIO = 22
@@ -76,93 +77,6 @@ export const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
     : null
 }
 
-// The following functions decompress zstd on Node before 22.15, which lacks it. They use the package fzstd, which works
-// in pieces, so that kdr can stop at a limit. fzstd allocates any window size that a frame asks for, and copies that
-// window for every block, so kdr checks the frame first.
-
-const require = createRequire(import.meta.url)
-
-const ZSTD_MAGIC = 0xfd2fb528
-/** A frame with this flag has the size of its content in place of a window. */
-const ZSTD_SINGLE_SEGMENT = 0x20
-/** The limit of zstd itself without other options (ZSTD_WINDOWLOG_LIMIT_DEFAULT). */
-const MAX_ZSTD_WINDOW_BYTES = 2 ** 27
-
-const zstdFrameError = (what: string): Error => new Error(`the zstd frame ${what}`)
-
-/** The size of the content, from a field of 0, 1, 2, 4 or 8 bytes. */
-const readZstdContentSize = (frame: Buffer, at: number, fieldBytes: number): number => {
-  if (fieldBytes === 0) return 0
-  return fieldBytes === 8 ? Number(frame.readBigUInt64LE(at)) : frame.readUIntLE(at, fieldBytes)
-}
-
-/**
- * Parses the header of a zstd frame: flags, window descriptor, id of a dictionary and size of the content (RFC 8878,
- * 3.1.1.1). `end` is the position after the header.
- */
-const parseZstdHeader = (
-  frame: Buffer,
-): { readonly window: number; readonly end: number; readonly hasChecksum: boolean } => {
-  if (frame.length < 6) throw zstdFrameError('is incomplete')
-  if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
-  const flags = frame.readUInt8(4)
-  const isSingleSegment = (flags & ZSTD_SINGLE_SEGMENT) !== 0
-  const idBytes = [0, 1, 2, 4][flags & 3] ?? 0
-  const sizeBytes = [isSingleSegment ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
-  const sizeAt = (isSingleSegment ? 5 : 6) + idBytes
-  if (sizeAt + sizeBytes > frame.length) throw zstdFrameError('is incomplete')
-  const size = readZstdContentSize(frame, sizeAt, sizeBytes)
-  const exponent = frame.readUInt8(5)
-  return {
-    window: isSingleSegment ? size : 2 ** (10 + (exponent >> 3)),
-    end: sizeAt + sizeBytes,
-    hasChecksum: (flags & 4) !== 0,
-  }
-}
-
-/** The end of the frame, from the lengths of its blocks. */
-const findZstdFrameEnd = (frame: Buffer, from: number, hasChecksum: boolean): number => {
-  let at = from
-  for (let isLastBlock = false; !isLastBlock; ) {
-    if (at + 3 > frame.length) throw zstdFrameError('is incomplete')
-    const blockHeader = frame.readUIntLE(at, 3)
-    isLastBlock = (blockHeader & 1) === 1
-    // A block that repeats one byte has only that byte.
-    at += 3 + (((blockHeader >> 1) & 3) === 1 ? 1 : blockHeader >> 3)
-  }
-  return at + (hasChecksum ? 4 : 0)
-}
-
-const ZSTD_WINDOW_AT = 5
-/** The descriptor of a window of 128 KiB, which is the most content that one block has. */
-const ZSTD_BLOCK_WINDOW = 7 << 3
-
-/** Producers ask for a window of megabytes even for a few records. A frame with a single block cannot use it. */
-const shrinkZstdWindow = (frame: Buffer, headerEnd: number): Buffer => {
-  const hasWindow = (frame.readUInt8(4) & ZSTD_SINGLE_SEGMENT) === 0
-  const hasOneBlock = (frame.readUInt8(headerEnd) & 1) === 1
-  if (!hasWindow || !hasOneBlock || frame.readUInt8(ZSTD_WINDOW_AT) <= ZSTD_BLOCK_WINDOW) return frame
-  return Buffer.from(frame).fill(ZSTD_BLOCK_WINDOW, ZSTD_WINDOW_AT, ZSTD_WINDOW_AT + 1)
-}
-
-/** The content of a single frame. Throws RangeError if it is larger than `limit`, and other errors for damage. */
-export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
-  const { window, end, hasChecksum } = parseZstdHeader(content)
-  if (window > MAX_ZSTD_WINDOW_BYTES) throw zstdFrameError(`asks for a window of ${window} bytes`)
-  if (findZstdFrameEnd(content, end, hasChecksum) !== content.length)
-    throw zstdFrameError('does not end at the end of the data')
-  const { Decompress } = require('fzstd') as typeof import('fzstd')
-  const parts: Uint8Array[] = []
-  let length = 0
-  const stream = new Decompress((part) => {
-    length += part.length
-    if (length > limit) throw new RangeError(`the content is larger than ${limit} bytes`)
-    parts.push(part)
-  })
-  stream.push(shrinkZstdWindow(content, end), true)
-  return Buffer.concat(parts)
-}
-
 /**
  * The largest uncompressed size of one batch that kdr accepts. Real batches are far smaller: producers apply batch.size
  * and max.request.size (16 KiB and 1 MiB by default) before compression, and exceed them by one record at most.
@@ -174,8 +88,7 @@ type BufferTransform = (data: Buffer) => Buffer
 interface BatchCodec {
   /** Throws if the content may be larger than `limit`. */
   readonly decompress: (data: Buffer, limit: number) => Buffer
-  /** The compressor, or null if this Node version has none for the codec. */
-  readonly compress: BufferTransform | null
+  readonly compress: BufferTransform
 }
 
 export const CODEC_GZIP = 1
@@ -261,18 +174,13 @@ const toZlibOptions = ({ length }: Buffer, maxOutputLength: number) => ({
   chunkSize: Math.min(4 * MIB, Math.max(KIB, 4 * length)),
 })
 
-const loadZstd = (): BatchCodec => {
-  // Part of node:zlib since 22.15 and 23.8.
-  const zlib = require('node:zlib') as {
-    zstdDecompressSync?: (data: Buffer, options: ReturnType<typeof toZlibOptions>) => Buffer
-    zstdCompressSync?: BufferTransform
+const loadZstdCodec = (): BatchCodec => {
+  const { decoder, encoder } = loadZstd()
+  const decompress = (data: Buffer, limit: number): Buffer => {
+    checkClaimedSize(computeZstdMaxSize(data), limit)
+    return decoder.decodeSync(data)
   }
-  const { zstdDecompressSync, zstdCompressSync } = zlib
-  if (zstdDecompressSync === undefined) return { decompress: decompressZstdInJs, compress: null }
-  return {
-    decompress: (data, limit) => zstdDecompressSync(data, toZlibOptions(data, limit)),
-    compress: zstdCompressSync ?? null,
-  }
+  return { decompress, compress: (data) => encoder.encodeSync(data) }
 }
 
 const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: () => BatchCodec }>> = {
@@ -285,7 +193,7 @@ const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly l
   },
   [CODEC_SNAPPY]: { name: 'snappy', load: loadSnappy },
   [CODEC_LZ4]: { name: 'lz4', load: loadLz4 },
-  [CODEC_ZSTD]: { name: 'zstd', load: loadZstd },
+  [CODEC_ZSTD]: { name: 'zstd', load: loadZstdCodec },
 }
 
 const loadedCodecs = new Map<number, BatchCodec>()
@@ -318,17 +226,11 @@ export const decompressRecords = (codec: number, data: Buffer, limit = MAX_UNCOM
   }
 }
 
-/** Tells whether this Node can compress with the codec. Only zstd before Node 22.15 cannot. */
-export const canCompressWith = (codec: number): boolean => codec === 0 || getCodec(codec).compress !== null
-
-/** Compresses the records of a batch. Throws `codec-unknown` or `codec-unavailable`. */
-export const compressRecords = (codec: number, data: Buffer): Buffer => {
-  if (codec === 0) return data
-  const { compress, name } = getCodec(codec)
-  if (compress !== null) return compress(data)
-  throw new KdrError(`this version of Node.js cannot compress with ${name}`, {
-    code: 'codec-unavailable',
-    exit: 'usage',
-    hint: 'Use Node.js 22.15 or later.',
-  })
+/** Loads the libraries of all codecs now, instead of on first use. */
+export const loadAllCodecs = (): void => {
+  for (const codec of Object.keys(CODEC_LOADERS)) getCodec(Number(codec))
 }
+
+/** Compresses the records of a batch. Throws `codec-unknown`. */
+export const compressRecords = (codec: number, data: Buffer): Buffer =>
+  codec === 0 ? data : getCodec(codec).compress(data)

@@ -166,7 +166,7 @@ const JOINS: Readonly<Record<number, Join>> = {
   [CODEC_ZSTD]: joinFrames(ZSTD_SEPARATOR),
 }
 
-/** Returns null if the library does not take the joined input. Some versions of Node read only one zstd frame. */
+/** Returns null if the library does not take the joined input. */
 export const decompressInOneCall = (codec: number, source: Buffer, ranges: readonly DataRange[]): Buffer | null => {
   try {
     const joined = JOINS[codec]?.(source, ranges, new JoinedInput(source, ranges.length))

@@ -4,7 +4,7 @@
 import { sumBy } from '../../collections.ts'
 import { KIB } from '../../units.ts'
 import { BATCH_FIELD_OFFSET } from './batch.ts'
-import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from './compression.ts'
+import { CODEC_ZSTD } from './compression.ts'
 import type { RecordCursor } from './record-cursor.ts'
 import { buildRecordBatch, type DecodedRecord, encodeBatches } from './records.ts'
 
@@ -110,11 +110,10 @@ export class BatchMerger {
     this.#bytesByCodec[codec] = (this.#bytesByCodec[codec] ?? 0) + bytes
   }
 
-  /** Finishes the batch. If this Node cannot write its codec, it gets gzip. */
+  /** Finishes the batch. */
   flush(): void {
     if (this.#length === 0) return
-    const commonest = chooseCodec(this.#bytesByCodec)
-    const codec = canCompressWith(commonest) ? commonest : CODEC_GZIP
+    const codec = chooseCodec(this.#bytesByCodec)
     for (const { batch, count } of encodeBatches(this.#decoded.splice(0), { codec, maxBytes: MERGED_BATCH_BYTES }))
       this.#emit({ batch, count })
     if (this.#count > 0) {

@@ -391,7 +391,7 @@ const encodeNextBatch = (
 
 /**
  * Encodes records as batches with create time. No batch is larger than `maxBytes`, unless a single record is. Throws
- * `codec-unknown`, or `codec-unavailable` for zstd before Node 22.15.
+ * `codec-unknown`.
  */
 export const encodeBatches = (
   records: readonly DecodedRecord[],

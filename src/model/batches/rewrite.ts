@@ -1,6 +1,6 @@
 // Prepares batches for a restore: patches a stored batch for Produce, and builds filler batches.
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, computeCrcDelta } from './batch.ts'
-import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from './compression.ts'
+import { CODEC_ZSTD } from './compression.ts'
 import { buildRecordBatch, RecordWriter, sizeOfVarint } from './records.ts'
 
 /** Kafka rejects any other base offset (INVALID_RECORD). */
@@ -51,9 +51,8 @@ export const buildFillerBatch = (count: number): Buffer => {
     const length = FILLER_FIXED_BYTES + sizeOfVarint(delta)
     writer.number(length).zero().zero().number(delta).bytes(null).bytes(null).zero()
   }
-  const codec = canCompressWith(CODEC_ZSTD) ? CODEC_ZSTD : CODEC_GZIP
   return buildRecordBatch({
-    codec,
+    codec: CODEC_ZSTD,
     count,
     firstTimestamp: NO_TIMESTAMP,
     maxTimestamp: NO_TIMESTAMP,

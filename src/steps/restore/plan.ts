@@ -6,7 +6,7 @@ import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import { describeZstdFallback, readBatchShapes } from '../../backup/restore/batch-shapes.ts'
+import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import {
   isSameRecordContent,
   readBackupRecord,
@@ -581,7 +581,6 @@ export const resolveRestorePlan = async (
     earlierTopics.length > 3 && `also not restored: ${joinTruncated(earlierTopics.slice(3).map(({ what }) => what))}`,
     ...otherBackups.map(({ what, why }) => advise`not restored: ${what}: ${why}`),
     chain.deleted && describeDeletedRecords(chain.deleted, options),
-    describeZstdFallback(shapes.values()),
   ])
   return {
     target: {

@@ -24,13 +24,9 @@ const LINE_LIMITS: Readonly<Record<string, number>> = {
   'complete-loss': 65,
 }
 
-/** A restore prints this note only on a Node that cannot write zstd. It may be wrapped at any blank. */
-const ZSTD_NOTE = /;\s+in\s+\d+\s+partitions?,\s+records\s+that\s.*?\swrite\s+zstd/gs
-
 /** Times change with every added request, and sizes with Node's zlib. They alone do not outdate a screen. */
 const maskMeasurements = (lines: readonly string[]): string =>
   `${lines.join('\n')}\n`
-    .replaceAll(ZSTD_NOTE, '')
     .replaceAll(/[\d.]+ m?(s|KiB)\b/g, 'N $1')
     .replaceAll(/\d\d:\d\d:\d\d(\.\d+)?/g, 'HH:MM:SS')
     .replaceAll(/\b\d{8}-\d{6}-([a-z-]+)-[0-9a-f]{6}\b/g, 'DATE-$1-ID')

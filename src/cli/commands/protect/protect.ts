@@ -8,7 +8,6 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { InvalidArgumentError } from 'commander'
-import { requireCompressionSupport } from '../../../backup/format/compression.ts'
 import { runPairProtectors } from '../../../backup/protect/pair.ts'
 import { runProtector } from '../../../backup/protect/protector.ts'
 import {
@@ -236,7 +235,6 @@ const protectWorld = async (
   const schedule = completeProtectSchedule({ ...configured, every: flags.every ?? configured.every })
   const status = new ProtectStatus(clock, createEventPrinter(terminal, chosen.where))
   const options = await buildCreateOptions(invocation, chosen, world)
-  requireCompressionSupport(options.compression)
 
   const keyring = await loadDecryptionKeys(chosen)
   const serverSetup = {

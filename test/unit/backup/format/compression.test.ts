@@ -8,9 +8,9 @@ const text = Buffer.from('one line after the other\n'.repeat(40_000))
 const packed = { zst: execFileSync('zstd', ['-c', '-q'], { input: text, maxBuffer: 1 << 24 }), gz: gzipSync(text) }
 
 describe('automatic compression of backup segments', () => {
-  it('stores already compressed batches as they are, and gzips the others', () => {
+  it('stores already compressed batches as they are, and compresses the others', () => {
     expect(chooseAutoCompression([10, undefined, undefined, 100])).toBe('none')
-    expect(chooseAutoCompression([100, undefined, undefined, 10])).toBe('gzip')
+    expect(chooseAutoCompression([100, undefined, undefined, 10])).toBe('zstd')
     expect(chooseAutoCompression([])).toBe('none')
   })
 })

@@ -3,14 +3,10 @@ import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { expect, it } from 'vitest'
 import { countUsableCores } from '../../../../src/backup/format/thread-pool.ts'
-import {
-  computeLoadWeight,
-  describeZstdFallback,
-  readBatchShapes,
-} from '../../../../src/backup/restore/batch-shapes.ts'
+import { computeLoadWeight, readBatchShapes } from '../../../../src/backup/restore/batch-shapes.ts'
 import { countRepackThreads } from '../../../../src/backup/restore/repack-threads.ts'
 import type { StoredPartition } from '../../../../src/backup/restore/stored-partitions.ts'
-import { CODEC_GZIP, CODEC_LZ4, CODEC_ZSTD } from '../../../../src/model/batches/compression.ts'
+import { CODEC_GZIP, CODEC_LZ4 } from '../../../../src/model/batches/compression.ts'
 import { makeTinyBatches } from '../../../helpers/batches.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createTestFolder } from '../../../helpers/temp-folder.ts'
@@ -68,13 +64,6 @@ it.each([{ batches: 2 }, { records: 4 }, { codec: CODEC_GZIP }, { expansion: 3 }
     expect(computeLoadWeight({ ...SHAPE, ...change })).toBeGreaterThan(computeLoadWeight(SHAPE))
   },
 )
-
-it('warns only if zstd batches are repacked on a Node that cannot write them', () => {
-  const zstd = { ...SHAPE, codec: CODEC_ZSTD }
-  expect(describeZstdFallback([SHAPE, zstd], false)).toMatch(/^in 1 topic, .* restored with gzip/)
-  expect(describeZstdFallback([zstd], true)).toBeNull()
-  expect(describeZstdFallback([SHAPE, { ...zstd, isRepacked: false }], false)).toBeNull()
-})
 
 it.each([
   [{}, 1e12, 4],

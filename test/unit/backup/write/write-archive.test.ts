@@ -2,7 +2,6 @@
 import { execFileSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import zlib from 'node:zlib'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { type ArchiveManifest, MANIFEST_ENTRY_PATH } from '../../../../src/backup/format/manifest.ts'
 import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
@@ -16,7 +15,6 @@ import { createTestFolder } from '../../../helpers/temp-folder.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const chain = { id: 'chain', sequence: 0, parent: null }
-const hasZstd = 'zstdCompress' in zlib
 
 let folder = ''
 beforeEach(() => {
@@ -195,7 +193,7 @@ describe('writing an archive', () => {
     },
   )
 
-  const opensZstd = async () => {
+  it('writes segments that zstd can open', async () => {
     const store = createMemoryStore()
     const { manifest } = await writeSampleArchive({ store, compression: 'zstd' })
     onDisk(store)
@@ -206,17 +204,7 @@ describe('writing an archive', () => {
     expect((await archive.segment(manifest.partitions[1]!, segment, NO_ABORT)).bytes).toEqual(
       readFileSync(join(folder, segment.path.slice(0, -4))),
     )
-  }
-  const refusesZstd = async () => {
-    await expect(writeSampleArchive({ store: createMemoryStore(), compression: 'zstd' })).rejects.toMatchObject({
-      code: 'zstd-unsupported',
-      exit: 'usage',
-    })
-  }
-  it(
-    `writes segments that zstd can open, or refuses if Node.js lacks zstd: ${hasZstd ? 'this Node has it' : 'this Node has none'}`,
-    hasZstd ? opensZstd : refusesZstd,
-  )
+  })
 })
 
 describe('the archive writer', () => {

@@ -6,11 +6,7 @@ import { compressSync } from 'snappy'
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import {
-  canCompressWith,
-  decompressRecords,
-  MAX_UNCOMPRESSED_BYTES,
-} from '../../../../src/model/batches/compression.ts'
+import { decompressRecords, MAX_UNCOMPRESSED_BYTES } from '../../../../src/model/batches/compression.ts'
 import { buildRecordBatch, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { makeStoredRecord } from '../../../helpers/batches.ts'
 import { fuzzParser } from '../../../helpers/fuzz.ts'
@@ -21,8 +17,7 @@ const own = (error: unknown): boolean => error instanceof KdrError
 const ZSTD = Buffer.from('KLUv/QRopQAAaGFja25vd2xlZGdlZCABAPigzi/M32QN', 'base64')
 
 describe('randomly damaged record batches', () => {
-  it.for([0, 1, 2, 3, 4])('are decoded or rejected with a kdr error, with codec %i', (codec, { skip }) => {
-    skip(!canCompressWith(codec), 'this Node cannot write the codec')
+  it.for([0, 1, 2, 3, 4])('are decoded or rejected with a kdr error, with codec %i', (codec) => {
     const records = Array.from({ length: 20 }, (_, at) =>
       makeStoredRecord(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)),
     )
@@ -48,6 +43,7 @@ describe('a small batch that would expand beyond the limits', () => {
     ['snappy data that is too large', 2, compressSync(big)],
     ['snappy data that claims a huge size', 2, claiming],
     ['lz4 data that is too large', 3, compressFrameSync(big)],
+    ['zstd data that is too large', 4, compressRecords(4, big)],
     // Single segment, 8 bytes of content size.
     ['zstd data that claims a huge size', 4, Buffer.from('28b52ffde0ffffffff00000000010000', 'hex')],
     // A window of 1 GiB.

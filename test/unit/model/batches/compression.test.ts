@@ -1,16 +1,12 @@
 // The codecs, on what their own libraries and Java clients write.
+import { execFileSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { describe, expect, test } from 'vitest'
-import {
-  canCompressWith,
-  compressRecords,
-  decompressRecords,
-  viewUncompressedLz4,
-} from '../../../../src/model/batches/compression.ts'
+import { compressRecords, decompressRecords, viewUncompressedLz4 } from '../../../../src/model/batches/compression.ts'
 
 const TEXT = Buffer.from('acknowledged '.repeat(40))
 /** TEXT by the zstd tool reading a pipe: a frame without content size, as Java's stream writes it. */
@@ -34,8 +30,7 @@ const xerial = (blocks: readonly Buffer[]): Buffer => {
 describe('compressRecords', () => {
   const bytes = fc.uint8Array({ maxLength: 100_000 }).map((array) => Buffer.from(array))
 
-  test.for([0, 1, 2, 3, 4])('writes data with codec %i that decompresses to the original', (codec, { skip }) => {
-    skip(!canCompressWith(codec), 'this Node cannot write the codec')
+  test.for([0, 1, 2, 3, 4])('writes data with codec %i that decompresses to the original', (codec) => {
     fc.assert(
       fc.property(bytes, (data) => {
         expect(Buffer.compare(decompressRecords(codec, compressRecords(codec, data)), data)).toBe(0)
@@ -47,12 +42,6 @@ describe('compressRecords', () => {
     const [flags = 0] = compressRecords(LZ4, TEXT).subarray(4)
     expect(flags >> 6).toBe(1)
     expect((flags >> 5) & 1).toBe(1)
-  })
-
-  test.skipIf(canCompressWith(4))('refuses zstd if this Node cannot write it', () => {
-    expect(() => compressRecords(4, TEXT)).toThrow(
-      expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }),
-    )
   })
 })
 
@@ -100,7 +89,20 @@ describe('decompressRecords', () => {
     )
   })
 
-  test('reads zstd, whichever decoder this Node has', () => {
+  test('reads several zstd frames in one batch, and passes over a skippable frame', () => {
+    const frames = Buffer.concat([ZSTD, Buffer.from('5a2a4d1802000000abcd', 'hex'), compressRecords(4, TEXT)])
+    expect(decompressRecords(4, frames).toString()).toBe(`${TEXT}${TEXT}`)
+  })
+
+  test.each([1, 300, 70_000, 3_000_000])('reads and limits a zstd frame that names its size of %i bytes', (size) => {
+    for (const input of [Buffer.alloc(size), Buffer.alloc(size, TEXT), randomBytes(size)]) {
+      const frame = execFileSync('zstd', ['-c', `--stream-size=${size}`], { input, maxBuffer: 1 << 24 })
+      expect(decompressRecords(4, frame).equals(input)).toBe(true)
+      expect(() => decompressRecords(4, frame, size - 1)).toThrow('the content is larger')
+    }
+  })
+
+  test('reads a zstd frame without the size of its content', () => {
     expect(decompressRecords(4, ZSTD).toString()).toBe(TEXT.toString())
   })
 

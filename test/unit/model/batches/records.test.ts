@@ -2,7 +2,6 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { BATCH_ATTRIBUTE, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../../../src/model/batches/batch.ts'
-import { canCompressWith } from '../../../../src/model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { buildFillerBatch } from '../../../../src/model/batches/rewrite.ts'
 import { makeStoredRecord, recordsArbitrary, toStoredBatch } from '../../../helpers/batches.ts'
@@ -20,8 +19,7 @@ const decodeAll = (bytes: Buffer): DecodedRecord[] => [...walkBatches(bytes)].fl
 describe('encoding and decoding records', () => {
   test.for([0, 1, 2, 3, 4])(
     'preserves records with codec %i, including null and empty values, repeated headers and any timestamp',
-    (codec, { skip }) => {
-      skip(!canCompressWith(codec), 'this Node cannot write the codec')
+    (codec) => {
       fc.assert(
         fc.property(recordsArbitrary(), (list) => {
           const batch = encodeOne(list, codec)

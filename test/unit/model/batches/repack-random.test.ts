@@ -9,7 +9,7 @@ import {
   hasValidBatchCrc,
   walkBatches,
 } from '../../../../src/model/batches/batch.ts'
-import { CODEC_ZSTD, canCompressWith, compressRecords } from '../../../../src/model/batches/compression.ts'
+import { compressRecords } from '../../../../src/model/batches/compression.ts'
 import { BATCH_SEPARATOR, decompressInOneCall } from '../../../../src/model/batches/decompress-together.ts'
 import {
   type DecodedRecord,
@@ -23,9 +23,7 @@ const FIELD = BATCH_FIELD_OFFSET
 const NOW = 1_750_000_000_000
 
 const FORMATS = [
-  ...[0, 1, 2, 3, 4]
-    .filter(canCompressWith)
-    .map((codec) => ({ codec, compress: (data: Buffer) => compressRecords(codec, data) })),
+  ...[0, 1, 2, 3, 4].map((codec) => ({ codec, compress: (data: Buffer) => compressRecords(codec, data) })),
   // As librdkafka writes snappy, and as clients in Go write lz4.
   { codec: 2, compress: (data: Buffer) => compressSync(data) },
   { codec: 3, compress: (data: Buffer) => compressFrameSync(data, { contentChecksum: true }) },
@@ -153,8 +151,7 @@ it.each(['plain', 'packed'] as const)('reports damage in %s records, or reads wh
   )
 })
 
-// Whether Node reads several zstd frames depends on its version.
-it.each(FORMATS.filter(({ codec }) => ![0, CODEC_ZSTD].includes(codec)))(
+it.each(FORMATS.filter(({ codec }) => codec !== 0))(
   'decompresses several batches of codec $codec in one call',
   ({ codec, compress }) => {
     const contents = ['a', 'order '.repeat(9000), 'order '.repeat(30)].map((text) => Buffer.from(text))

@@ -1,7 +1,7 @@
 // The batches that a restore sends from a segment: unchanged ones if Kafka accepts them, and every record once.
 
+import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
-import zlib from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { buildLoadModeConfigs } from '../../../../src/backup/restore/topic-configs.ts'
 import {
@@ -10,7 +10,7 @@ import {
   type BatchView,
   walkBatches,
 } from '../../../../src/model/batches/batch.ts'
-import { CODEC_ZSTD, canCompressWith } from '../../../../src/model/batches/compression.ts'
+import { CODEC_ZSTD } from '../../../../src/model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import type { RepackOptions } from '../../../../src/model/batches/repack.ts'
 import { MIB } from '../../../../src/units.ts'
@@ -203,26 +203,20 @@ describe('preparing the stored batches of a segment for a restore', () => {
   })
 })
 
-it.runIf(canCompressWith(CODEC_ZSTD))(
-  'keeps a batch within the limit of the load, although it grows when kdr encodes it again',
-  () => {
-    // The repeat is too far away for kdr's own window.
-    const half = randomBytes(3 * MIB)
-    const record = { ...makeStoredRecord(0n, ''), value: Buffer.concat([half, half]) }
-    const plain = encodeBatches([record], { codec: 0, maxBytes: MIB })[0]!.batch
-    // The types of Node 20 have no zstd.
-    const getParameter = (name: string): number => Reflect.get(zlib.constants, `ZSTD_c_${name}`)
-    const params = { [getParameter('windowLog')]: 23, [getParameter('enableLongDistanceMatching')]: 1 }
-    const { records, length, attributes } = BATCH_FIELD_OFFSET
-    const stored = Buffer.concat([
-      plain.subarray(0, records),
-      Reflect.get(zlib, 'zstdCompressSync')(plain.subarray(records), { params }),
-    ])
-    stored.writeInt32BE(stored.length - length - 4, length)
-    stored.writeInt16BE(CODEC_ZSTD | BATCH_ATTRIBUTE.logAppendTime, attributes)
+it('keeps a batch within the limit of the load, although it grows when kdr encodes it again', () => {
+  // The repeat is too far away for kdr's own window.
+  const half = randomBytes(3 * MIB)
+  const record = { ...makeStoredRecord(0n, ''), value: Buffer.concat([half, half]) }
+  const plain = encodeBatches([record], { codec: 0, maxBytes: MIB })[0]!.batch
+  const { records, length, attributes } = BATCH_FIELD_OFFSET
+  const stored = Buffer.concat([
+    plain.subarray(0, records),
+    execFileSync('zstd', ['-c', '--long=23'], { input: plain.subarray(records), maxBuffer: 8 * MIB }),
+  ])
+  stored.writeInt32BE(stored.length - length - 4, length)
+  stored.writeInt16BE(CODEC_ZSTD | BATCH_ATTRIBUTE.logAppendTime, attributes)
 
-    const [sent] = repackAll([updateBatchCrc(stored)])
-    expect(sent?.batch.length).toBeGreaterThan(stored.length + MIB)
-    expect(sent?.batch.length).toBeLessThan(Number(buildLoadModeConfigs({}, stored.length, null)['max.message.bytes']))
-  },
-)
+  const [sent] = repackAll([updateBatchCrc(stored)])
+  expect(sent?.batch.length).toBeGreaterThan(stored.length + MIB)
+  expect(sent?.batch.length).toBeLessThan(Number(buildLoadModeConfigs({}, stored.length, null)['max.message.bytes']))
+})

@@ -37,6 +37,7 @@ export const RESTORE_OPTIONS = {
   toTime: { flag: '--to-time <time>', chooses: 'records', workers: true, advice: 'always' },
   offsets: { flag: '--offsets <how>', chooses: 'layout', workers: true, advice: 'always', needsLoad: true },
   retainedOnly: { flag: '--retained-only', chooses: 'records', workers: true, advice: 'always', needsLoad: true },
+  allowGaps: { flag: '--allow-gaps', chooses: 'records', workers: true, advice: 'always' },
   acceptLossy: { flag: '--lossy', advice: 'always' },
   groups: { flag: '--no-groups', advice: 'always' },
   replicationFactor: { flag: '--replication-factor <n>', advice: 'always', needsLoad: true },

@@ -3,6 +3,7 @@
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { chooseLatest } from '../../src/backup/choose/latest.ts'
 import { withOmissions } from '../../src/backup/choose/omissions.ts'
+import { describePassedOver } from '../../src/backup/choose/passed-over.ts'
 import { withSources } from '../../src/backup/choose/sources.ts'
 import { createBackup } from '../../src/backup/create/create-backup.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../../src/backup/format/encryption.ts'
@@ -164,7 +165,8 @@ export class ProtectProcess {
     const latest = await chooseLatest(store, { identify, toTime: more.toTime ?? null }, NO_ABORT)
     const given = { ...DEFAULT_RESTORE_OPTIONS, store: '', topics: [], name: latest.backup.name, ...more }
     const sourced = await withSources({ store, keyring }, given, this.now, NO_ABORT)
-    const options = await withOmissions({ store, keyring }, latest, sourced, NO_ABORT)
+    const { damage } = await describePassedOver(this, latest, 'all', NO_ABORT)
+    const options = await withOmissions({ store, keyring }, latest, { ...sourced, earlierTopics: damage }, NO_ABORT)
     const open = async (name: string) => ({
       archives: await openBackupChain(store, name, keyring, NO_ABORT),
       lossy: null,

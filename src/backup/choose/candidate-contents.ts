@@ -71,7 +71,7 @@ export const createContentsReader = (store: BackupStoreReader, signal: AbortSign
   const describeRows = async (all: readonly BackupCandidate[]): Promise<readonly BackupCandidate[]> => {
     const rows: BackupCandidate[] = []
     for (const one of all.slice(0, MAX_CANDIDATE_ROWS)) {
-      const isReadable = one.defect?.kind !== 'damaged' && one.defect?.kind !== 'old-script'
+      const isReadable = one.defect?.kind !== 'damaged' && one.defect?.kind !== 'old-script' && !one.defect?.hasGaps
       const chain = compact(await mapConcurrently(isReadable ? one.links : [], PARALLEL_MANIFESTS, read))
       rows.push({
         ...(await judgeLacks(one)),

@@ -17,6 +17,7 @@ import { listLegacyArchives } from '../legacy/loose-archives.ts'
 import { lacksOnlyMetadata } from '../moment/borrow.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { openBackupChain } from '../read/chain.ts'
+import { openRemainingChain } from '../read/chain-gaps.ts'
 import { findFormerClusterId, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { findBrokenChainLink, isMendedBy, linkBackups, listChain } from '../read/links.ts'
 import { loadManifestPair, openArchive } from '../read/read-archive.ts'
@@ -37,6 +38,8 @@ export interface BackupDefect {
   readonly link?: string
   /** The incomplete backups of the chain, until kdr has read whether they lack records (candidate-contents.ts). */
   readonly incompleteLinks?: readonly string[]
+  /** Set if the chain only lacks archives, so that --allow-gaps can restore the rest. */
+  readonly hasGaps?: true
   /** The damaged file, if the error names one. */
   readonly file?: string | undefined
 }
@@ -201,7 +204,10 @@ export const inspectCandidate = async (
   // This names the backup whose key is being tried, so that an error can be attributed to it.
   let link: string | null = null
   try {
-    const chain = await openBackupChain(store, candidate.name, keyring, signal)
+    const request = [store, candidate.name, keyring, signal] as const
+    const chain = candidate.defect?.hasGaps
+      ? (await openRemainingChain(...request)).archives
+      : await openBackupChain(...request)
     for (const archive of chain) {
       link = archive.manifest.name
       await tryKeys([archive], signal)
@@ -245,7 +251,8 @@ export interface BackupCriteria {
   readonly answering: { readonly id: string; readonly since: Instant | null } | null
   readonly now: Instant
   /** Builds the command that restores the backup with this name, for the advice in errors. */
-  readonly command: (name: string) => Message
+  readonly command: (name: string, ...flags: readonly string[]) => Message
+  readonly allowGaps?: true | undefined
 }
 
 interface BackedUpCluster {

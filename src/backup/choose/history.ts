@@ -10,7 +10,14 @@ import { groupBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { findFormerClusterId, isSavedCopy } from '../read/chain-ids.ts'
-import { type BackupDamage, type BackupListing, findIncompleteLinks, getOriginal, linkBackups } from '../read/links.ts'
+import {
+  type BackupDamage,
+  type BackupListing,
+  findIncompleteLinks,
+  getOriginal,
+  linkBackups,
+  omitVerifiedDamage,
+} from '../read/links.ts'
 
 /** Returns the time in a name such as `full_backup_20261123_031500`, for a backup whose manifest cannot be read. */
 export const parseBackupNameTime = (name: string): Instant => {
@@ -75,11 +82,16 @@ export interface LatestChoice {
  *
  * An incomplete backup may be chosen: it lacks some records, but an older one would lack all later records. A backup in
  * which a verification has found damage may be chosen too. That way the command reports the damage, and uses the backup
- * again once it is repaired.
+ * again once it is repaired. With `allowGaps`, a backup needs only its own files.
  */
-export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = backups): LatestChoice => {
-  const links = linkBackups({ backups, damaged: damaged.filter(({ verified }) => verified !== true) })
-  const usable = among.filter(({ name }) => links.isUsable(name))
+export const chooseLatestBackup = (
+  { backups, damaged }: BackupListing,
+  among = backups,
+  allowGaps = false,
+): LatestChoice => {
+  const listed = omitVerifiedDamage({ backups, damaged })
+  const [links, unreadable] = [linkBackups(listed), new Set(listed.damaged.map(({ name }) => name))]
+  const usable = among.filter(({ name }) => (allowGaps ? !unreadable.has(name) : links.isUsable(name)))
   const newest = usable.findLast((one) => !isSavedCopy(one))
 
   // A merged archive and the last backup in it (the original) restore the same moment. kdr takes the best of such
@@ -87,7 +99,7 @@ export const chooseLatestBackup = ({ backups, damaged }: BackupListing, among = 
   const original = newest && getOriginal(newest).name
   const standIn = linkBackups({ backups, damaged }).findStandIn(original ?? '')
 
-  const reasons = new Map([...links.broken, ...damaged.map(({ name, why }) => [name, why] as const)])
+  const reasons = new Map([...links.broken, ...listed.damaged.map(({ name, why }) => [name, why] as const)])
   const later = among
     .slice(newest === undefined ? 0 : among.indexOf(newest))
     .filter((one) => !isSavedCopy(one) && getOriginal(one).name !== original)

@@ -1,17 +1,20 @@
-// Resolves the backup name `latest` to the newest readable backup of the right cluster. Also describes the later
-// backups that kdr had to skip, and the backups of other clusters in the store.
+// Resolves the backup name `latest` to the newest readable backup of the right cluster. Also describes the
+// backups of other clusters in the store.
 
 import { compact, joinTruncated, unique } from '../../collections.ts'
+import { onCode } from '../../errors.ts'
+import { advise } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { findBackup, requireLatestBackup, scanBackupStore } from '../read/catalog.ts'
+import { findBackup, noUsableBackupError, type StoreListing, scanBackupStore } from '../read/catalog.ts'
+import { describeGaps, formatGapRestore, openRemainingChain, selectGaps } from '../read/chain-gaps.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
-import { type BackupListing, linkBackups } from '../read/links.ts'
+import { type BackupListing, linkBackups, omitVerifiedDamage } from '../read/links.ts'
 import type { NotRestoredItem } from '../restore/options.ts'
 import { type BackupAfterReset, findBackupAfterReset } from './after-reset.ts'
-import { type BackupCriteria, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
-import { type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
+import { type BackupCriteria, DEFECT_CODES, filterOwnBackups, listRebuildCandidates } from './candidates.ts'
+import { chooseLatestBackup, type LatestChoice, listClusterHistory, listPresentClusters } from './history.ts'
 import { findNewestWholeBackup } from './whole-cluster.ts'
 
 export interface TargetCluster extends Pick<BackupCriteria, 'endpoints' | 'command' | 'isOwn'> {
@@ -25,11 +28,16 @@ interface LatestRequest {
    */
   identify(): Promise<TargetCluster | null>
   readonly toTime?: Instant | null
+  readonly allowGaps?: true | undefined
+  /** What the operator restores, for the advice in errors. */
+  readonly what?: string
 }
 
 export interface LatestBackup extends LatestChoice {
   readonly backup: BackupManifest
-  readonly listing: BackupListing
+  readonly listing: StoreListing
+  /** Set if the later backups do not matter, because this one reaches the requested time. */
+  readonly reachesTime?: boolean
   /** Set if the newest backup lacks the data from before a reset. If it has no records either, it is not `backup`. */
   readonly afterReset?: BackupAfterReset
   /** The last backup of each other cluster in the store. */
@@ -61,6 +69,22 @@ const chooseCluster = async (
   return (await filterOwnBackups({ store, criteria, opener: null, signal }, listed))[0]?.clusterId
 }
 
+/** Finds the first of these backups that --allow-gaps can restore, and says what it lacks. */
+export const findRemainder = async (
+  store: BackupStoreReader,
+  listing: BackupListing,
+  backups: readonly { readonly name: string }[],
+  signal: AbortSignal,
+): Promise<{ readonly name: string; readonly lacks: string } | undefined> => {
+  const unreadable = new Set(omitVerifiedDamage(listing).damaged.map(({ name }) => name))
+  const name = backups.find((one) => !unreadable.has(one.name))?.name
+  if (name === undefined) return undefined
+  const rest = await openRemainingChain(store, name, null, signal).catch(
+    onCode(null, 'no-such-backup', ...DEFECT_CODES),
+  )
+  return rest?.gaps.length ? { name, lacks: describeGaps(selectGaps(rest, null)) } : undefined
+}
+
 /**
  * Finds the backup that `latest` stands for. Throws `no-such-backup` (exit 23), `several-clusters` (exit 2), and the
  * store's errors.
@@ -73,7 +97,16 @@ export const chooseLatest = async (
   const listing = await scanBackupStore(store, signal)
   const id = await chooseCluster(store, listing, request, signal)
   const among = id === undefined ? listing.backups : listClusterHistory(listing.backups, id)
-  const { backup: newest, passedOver } = requireLatestBackup(store.location, listing, among)
+  const { backup: newest, passedOver } = chooseLatestBackup(listing, among, request.allowGaps)
+  if (newest === null) {
+    const rest = await findRemainder(store, listing, passedOver, signal)
+    const command = rest && formatGapRestore(rest.name, request.what ?? 'all', store.location)
+    throw noUsableBackupError(
+      store.location,
+      listing,
+      rest && { ...rest, hint: advise`to restore the rest: ${command}` },
+    )
+  }
   const afterReset = await findBackupAfterReset(store, listing, newest, signal)
   const { toTime = null } = request
   const reachesTime = ({ date }: BackupManifest): boolean => toTime !== null && parseInstant(date) >= toTime
@@ -89,8 +122,8 @@ export const chooseLatest = async (
 
   return {
     backup: whole ?? backup,
-    // The later backups do not matter if this one already reaches the requested time.
-    passedOver: reachesTime(backup) ? [] : passedOver,
+    passedOver,
+    reachesTime: reachesTime(backup),
     listing,
     ...(afterReset !== null && { afterReset }),
     otherClusters: listPresentClusters(listing.backups)
@@ -110,17 +143,6 @@ export const findClusterBackup = async (
   const target = { id, endpoints: [], command: (name: string) => name }
   return (await chooseLatest(store, { identify: async () => target }, signal)).backup
 }
-
-/**
- * Describes the later backups that kdr could not read, as an item for the report. The list is empty if there are none.
- */
-export const describePassedOver = ({ backup, passedOver }: LatestBackup): readonly NotRestoredItem[] =>
-  passedOver.slice(0, 1).map(({ name, why }) => ({
-    what: `the records after ${backup.date}`,
-    why:
-      `kdr takes ${backup.name}, because it cannot read ${plural(passedOver.length, 'later backup')}; ` +
-      `${name}: ${why}`,
-  }))
 
 /** Describes the backups of other clusters in the store, as an item for the report. */
 export const describeOtherClusters = ({ backup, otherClusters }: LatestBackup): readonly NotRestoredItem[] =>

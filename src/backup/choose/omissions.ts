@@ -23,7 +23,7 @@ import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
 import { listClusterHistory } from './history.ts'
-import { describeBackupAfterReset, describeOtherClusters, describePassedOver, type LatestBackup } from './latest.ts'
+import { describeBackupAfterReset, describeOtherClusters, type LatestBackup } from './latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside, tryReadManifest } from './truncations.ts'
 
 /**
@@ -210,7 +210,7 @@ const summarize = (lives: readonly TopicLife[], what: (topics: string) => string
  */
 export const findOmittedTopics = async (
   opened: OpenedStore,
-  { backup: latest, listing }: Pick<LatestBackup, 'backup' | 'listing'>,
+  { backup: latest, listing }: { readonly backup: BackupManifest; readonly listing: BackupListing },
   selection: Pick<RestoreOptions, 'topics'>,
   signal: AbortSignal,
 ) => {
@@ -278,11 +278,15 @@ export const findOmittedTopics = async (
         why: advise`${describeTruncation(found)}; to bring them back: ${formatRestoreBeside(found)}`,
       })
 
+  const hasFullBackup = backups.some(({ type, chain }) => type === 'full' && chain.id === latest.chain.id)
+  const whyOlder = hasFullBackup
+    ? 'that Kafka had deleted before this chain began'
+    : 'from the missing start of this chain'
   const notes = compact([
     summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
     summarize(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
     summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
-    summarize(expired, (topics) => `records of ${topics} that Kafka had deleted before this chain began`),
+    summarize(expired, (topics) => `records of ${topics} ${whyOlder}`),
   ])
   return { lacks, notes }
 }
@@ -301,8 +305,8 @@ export const withOmissions = async (
   const topics = restoresPresent ? await findOmittedTopics(opened, latest, options, signal) : { lacks: [], notes: [] }
   const [reset, lacksData] = [describeBackupAfterReset(latest), latest.afterReset?.hasRecords === true]
   const [earlierTopics, otherBackups] = [
-    [...describePassedOver(latest), ...topics.lacks, ...(lacksData && restoresPresent ? reset : [])],
-    [...describeOtherClusters(latest), ...topics.notes, ...(lacksData ? [] : reset)],
+    [...(options.earlierTopics ?? []), ...topics.lacks, ...(lacksData && restoresPresent ? reset : [])],
+    [...(options.otherBackups ?? []), ...describeOtherClusters(latest), ...topics.notes, ...(lacksData ? [] : reset)],
   ].map((items) => (items.length === 0 ? undefined : items))
   return { ...options, ...omitUndefined({ earlierTopics, otherBackups }) }
 }

@@ -5,6 +5,7 @@
 import { compact } from '../../collections.ts'
 import { type ExitName, KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr } from '../../model/advice.ts'
+import { getRestoreFlag } from '../../model/restore-flags.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
@@ -22,6 +23,7 @@ import {
   inspectCandidate,
   listRebuildCandidates,
 } from './candidates.ts'
+import { findRemainder } from './latest.ts'
 
 interface BackupChoice {
   /** The backup to restore, or null if there is none. */
@@ -161,6 +163,8 @@ export class UnusableBackupError extends KdrError {
       best !== null && criteria.command(best.name),
       unchecked !== null && advise`to check ${unchecked.name}: ${criteria.command(unchecked.name)}`,
       isRestorable && advise`to use ${named.name} despite that: ${criteria.command(named.name)}`,
+      named.defect.hasGaps &&
+        advise`to restore the rest of ${named.name}: ${criteria.command(named.name, getRestoreFlag('allowGaps'))}`,
     ])
     super(advise`${what}: ${named.defect.why}; ${next}`, {
       code: 'backup-not-usable',
@@ -185,6 +189,19 @@ const skipBackupsAfterReset = async (search: BackupSearch, own: readonly BackupC
 }
 
 const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => candidate.defect !== null
+
+/** If the chain of a damaged backup lacks archives, says which records. With --allow-gaps, it is only incomplete. */
+const judgeGaps = async <Candidate extends BackupCandidate>(
+  { store, criteria, signal }: BackupSearch,
+  candidate: Candidate,
+): Promise<Candidate> => {
+  const { defect } = candidate
+  if (defect?.kind !== 'damaged') return candidate
+  const rest = await findRemainder(store, await scanBackupStore(store, signal), [candidate], signal)
+  if (rest === undefined) return candidate
+  const kind = criteria.allowGaps ? 'incomplete' : 'damaged'
+  return { ...candidate, defect: { ...defect, kind, why: advise`${defect.why}; ${rest.lacks}`, hasGaps: true } }
+}
 
 /**
  * Chooses the backup that the operator has named, or else the newest usable backup of this cluster. Throws if that
@@ -220,8 +237,10 @@ export const chooseRebuildBackup = async (
       : withAllTopics.find(
           (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(selected, criteria)),
         )
-  if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
-  return { selected, all }
+  if (better === undefined) return { selected, all }
+  const judged = await judgeGaps(search, better)
+  if (judged.defect.hasGaps && criteria.allowGaps) return chooseNamedBackup(search, all, better.name)
+  throw new UnusableBackupError(judged, found, criteria)
 }
 
 /**
@@ -243,9 +262,10 @@ const chooseNamedBackup = async (
       hint,
     })
 
-  const isReadable = found.defect === null || found.defect.kind === 'incomplete'
+  const judged = await judgeGaps(search, found)
+  const isReadable = judged.defect === null || judged.defect.kind === 'incomplete'
   const { judgeLacks } = createContentsReader(search.store, search.signal)
-  const inspected = isReadable ? await inspectCandidate(search, await judgeLacks(found)) : found
+  const inspected = isReadable ? await inspectCandidate(search, await judgeLacks(judged)) : judged
   if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
     throw await buildUnusableBackupError(search, listed, inspected)
   return { selected: inspected, all: listed.map((each) => (each === found ? inspected : each)) }

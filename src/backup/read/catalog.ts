@@ -1,5 +1,7 @@
 // Lists the backups of a store, and finds one by its name or that of one of its files. Only archives with a manifest
 // file count. Fast for thousands of backups: kdr lists the store once and reads the manifest files in parallel.
+
+import { compact } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
@@ -271,12 +273,17 @@ const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => 
   return backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup'
 }
 
-/** Chooses like `chooseLatestBackup`, but throws `no-such-backup` (exit 23) if no backup can be read. */
-export const requireLatestBackup = (location: string, listing: BackupListing, among = listing.backups) => {
-  const { backup, passedOver } = chooseLatestBackup(listing, among)
-  if (backup !== null) return { backup, passedOver }
-  throw noSuchBackupError(`${location} has no usable backup: ${describeNoUsableBackup(listing)}`, location)
-}
+/** Builds the error `no-such-backup` (exit 23). `rest` describes a chain that only lacks some archives. */
+export const noUsableBackupError = (
+  location: string,
+  listing: BackupListing,
+  rest?: { lacks: string; hint: Message },
+) =>
+  noSuchBackupError(
+    compact([`${location} has no usable backup: ${describeNoUsableBackup(listing)}`, rest?.lacks]).join('; '),
+    location,
+    rest?.hint,
+  )
 
 /**
  * Returns the manifest file of a backup. `which` is a name, the name of an archive or of its manifest file, or `latest`
@@ -288,7 +295,12 @@ export const findBackup = async (
   which: string,
   signal: AbortSignal,
 ): Promise<BackupManifest> => {
-  if (which === 'latest') return requireLatestBackup(store.location, await scanBackupStore(store, signal)).backup
+  if (which === 'latest') {
+    const listing = await scanBackupStore(store, signal)
+    const { backup } = chooseLatestBackup(listing)
+    if (backup === null) throw noUsableBackupError(store.location, listing)
+    return backup
+  }
   const name = stripFileSuffix(which)
   const object = await headManifestFile(store, name, signal)
   if (object === 'nothing') throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)

@@ -135,7 +135,7 @@ export const findChainRoute = async (
 }
 
 /** Marks an incomplete archive as complete, if its child has everything that it lacked. */
-const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArchive =>
+export const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArchive =>
   isMendedBy(archive.manifest, child.manifest)
     ? {
         ...archive,
@@ -145,7 +145,7 @@ const applyMending = (archive: IndexedArchive, child: BackupArchive): IndexedArc
     : archive
 
 /** The most archives to open at once. A chain of kdr protect has a hundred, and each takes several requests. */
-const PARALLEL_ARCHIVES = 8
+export const PARALLEL_ARCHIVES = 8
 
 /**
  * Opens every archive of a backup's chain, the full one first, and checks each link. Throws `chain-broken` (exit 21)

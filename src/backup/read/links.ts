@@ -21,7 +21,7 @@ export const getOriginal = ({ name, manifest, merged }: LinkedManifest): Archive
 export const getFirstSequence = ({ chain, merged }: Pick<BackupManifest, 'chain' | 'merged'>): number =>
   merged?.first_sequence ?? chain.sequence
 
-const isParentOf = (parent: BackupManifest, child: BackupManifest): boolean =>
+export const isParentOf = (parent: BackupManifest, child: BackupManifest): boolean =>
   getOriginal(parent).sha256 === child.chain.parent?.sha256 && parent.chain.sequence === getFirstSequence(child) - 1
 
 /**
@@ -46,6 +46,12 @@ export interface BackupListing {
   /** The backups with an invalid manifest file, a missing or resized part, or damage that a verification found. */
   readonly damaged: readonly BackupDamage[]
 }
+
+/** Keeps only the damage that the listing itself shows. A verification also fails for an intact archive after a gap. */
+export const omitVerifiedDamage = ({ backups, damaged }: BackupListing): BackupListing => ({
+  backups,
+  damaged: damaged.filter(({ verified }) => verified !== true),
+})
 
 export interface ChainLinks {
   /** The archive that a restore reads before each one, by name. It is a damaged one only if there is no other. */
@@ -167,6 +173,21 @@ export const chooseChainToRestore = (last: BackupManifest, listing: BackupListin
     parseInstant(one.merged.at) < parseInstant(last.date)
   const oldLinks = linkBackups({ ...listing, backups: listing.backups.filter(keepsSameRecords) })
   return listChain(last, oldLinks.broken.has(last.name) ? linkBackups(listing) : oldLinks)
+}
+
+/** Returns the archives that have every backup which is left of the chain of `last`, the oldest first. */
+export const listRemainingChain = (last: BackupManifest, listing: BackupListing): readonly BackupManifest[] => {
+  if (!linkBackups(listing).broken.has(last.name)) return chooseChainToRestore(last, listing)
+  const unreadable = new Set(omitVerifiedDamage(listing).damaged.map(({ name }) => name))
+  const newestFirst = listing.backups
+    .filter((one) => one.chain.id === last.chain.id && one.cluster_id === last.cluster_id && !unreadable.has(one.name))
+    .sort((one, other) => other.chain.sequence - one.chain.sequence || getFirstSequence(one) - getFirstSequence(other))
+  const chain = [last]
+  for (const one of newestFirst) {
+    const oldest = chain.at(-1) as BackupManifest
+    if (isParentOf(one, oldest) || one.chain.sequence < getFirstSequence(oldest) - 1) chain.push(one)
+  }
+  return chain.reverse()
 }
 
 const getNameTime = (name: string): string => /_(\d{8}_\d+)/.exec(name)?.[1] ?? ''

@@ -7,6 +7,7 @@ import type { Clock } from '../../ports/clock.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { openIfLegacyArchive } from '../legacy/loose-archives.ts'
 import { type ArchiveExcerpt, findChainRoute, openBackupChain, verifyChainBytes } from '../read/chain.ts'
+import { openRemainingChain } from '../read/chain-gaps.ts'
 import type { IndexedArchive } from '../read/read-archive.ts'
 import { createReadLease, type ReadLease, type ReadLeaseOwner } from '../read/read-leases.ts'
 import { findVerifiedArchives } from '../verify/verified-archives.ts'
@@ -90,14 +91,16 @@ export const openArchiveSource = (
 
   return {
     release: lease.release,
-    open: async (name, _progress, signal, chosenArchives) => {
+    open: async (name, _progress, signal, chosen, allowGaps) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const route = await findChainRoute(store, name, signal, chosenArchives)
-      const archives = await openBackupChain(lease.store, name, keyring, signal, route)
-      for (const archive of archives) opened.set(archive.manifest.name, archive)
+      const rest = allowGaps ? await openRemainingChain(lease.store, name, keyring, signal, chosen) : null
+      const archives =
+        rest?.archives ??
+        (await openBackupChain(lease.store, name, keyring, signal, await findChainRoute(store, name, signal, chosen)))
+      for (const archive of rest?.originals ?? archives) opened.set(archive.manifest.name, archive)
       if (!dryRun) await lease.hold([...opened.keys()], signal)
-      return { archives, lossy: null, precheck }
+      return { archives, lossy: null, precheck, ...(rest && { gaps: rest.gaps }) }
     },
   }
 }

@@ -9,6 +9,7 @@ import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue }
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
 import type { MetadataPart } from '../format/stored-reasons.ts'
+import type { ChainGap } from '../read/chain-gaps.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
@@ -55,6 +56,8 @@ export interface RestoreOptions {
   readonly otherBackups?: readonly NotRestoredItem[]
   /** Leaves out the records that Kafka had deleted by the restored moment. */
   readonly retainedOnly?: true | undefined
+  /** Restores the remaining archives of a chain that lacks some. */
+  readonly allowGaps?: true | undefined
   /**
    * Turns the retention of a rebuilt cluster's topics back on without asking, even if restored records then expire at
    * once.
@@ -167,6 +170,7 @@ export interface ChosenBackup {
   /** What the backup lacks if it is a text archive from the backup script that kdr replaces. Otherwise null. */
   readonly lossy: string | null
   readonly date: string
+  readonly gaps: readonly ChainGap[]
   readonly borrowed: readonly BorrowedPart[]
   /** The topics whose compaction kdr postpones, because their settings are borrowed. */
   readonly postponed: readonly string[]
@@ -224,6 +228,8 @@ export interface RestoreChain {
   readonly archives: readonly RestoreArchive[]
   /** What the backup lacks if it is an archive of kafka-backup-script.sh, or null for a backup of kdr. */
   readonly lossy: string | null
+  /** The missing archives, each with the chosen topics that lack records. It is set only with `allowGaps`. */
+  readonly gaps?: readonly ChainGap[]
   /** The topics that come from an earlier archive because of `toTime` (see moment/rewind.ts). */
   readonly rewound?: RewoundTopics
   /** These topics would need an earlier archive for `toTime`, but the chain has none. */
@@ -261,6 +267,7 @@ export interface ArchiveSource {
     progress: VerifyProgressListener,
     signal: AbortSignal,
     chosen?: readonly ArchiveReference[],
+    allowGaps?: boolean,
   ): Promise<RestoreChain>
 }
 
@@ -284,6 +291,7 @@ export const formatRetentionCommand = (
     'retention',
     ...formatRestoreFlag(options, 'toTime'),
     ...formatRestoreFlag(options, 'topicPrefix'),
+    ...formatRestoreFlag(options, 'allowGaps'),
   )
 
 /** Returns the command that restores these topics from the same backup, and with the same choices. */

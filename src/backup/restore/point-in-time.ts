@@ -1,8 +1,11 @@
 // Opens what a restore reads: the cluster as one backup has it, or as it was at `--to-time` (see src/backup/moment).
 import { compact, unique } from '../../collections.ts'
+import { hasCode, KdrError, onKdrError } from '../../errors.ts'
+import { advise } from '../../model/advice.ts'
 import type { ArchiveReference } from '../format/manifest.ts'
 import { openLatestState, openStateAtMoment } from '../moment/open.ts'
 import { openReleasedMoment } from '../moment/released.ts'
+import { describeGaps, formatGapRestore, selectGaps, trimOverlaps } from '../read/chain-gaps.ts'
 import { tryKeys } from '../read/try-keys.ts'
 import { selectTopicsToRestore } from '../topic-selection.ts'
 import type { RestoreArchive, RestoreChain, RestoreOptions } from './options.ts'
@@ -20,7 +23,37 @@ const listLoadedArchives = (archives: Archives, topics: ReadonlySet<string>): Ar
   return [...loaded]
 }
 
-type ChainOpener = (name: string, chosen: ArchiveReferences) => Promise<RestoreChain>
+type ChainOpener = (name: string, chosen: ArchiveReferences, allowGaps?: boolean) => Promise<RestoreChain>
+
+/** Opens the chain of the restored backup. If it lacks an archive, the error says how to restore the rest. */
+const openNamedChain = async (
+  open: ChainOpener,
+  { name, what, store, toTime, allowGaps }: RestoreOptions,
+  chosen: ArchiveReferences,
+  signal: AbortSignal,
+): Promise<RestoreChain> => {
+  const explain = async (error: KdrError): Promise<never> => {
+    const isMissing = hasCode(error, 'chain-broken', 'archive-corrupt')
+    const rest = isMissing ? await open(name, [], true).catch(onKdrError(signal, () => null)) : null
+    if (!rest?.gaps?.length) throw error
+    throw new KdrError(advise`${error.text}; ${describeGaps(selectGaps(rest, toTime))}`, {
+      code: error.code,
+      exit: error.exit,
+      hint: advise`put the missing files back, or restore the rest: ${formatGapRestore(name, what, store)}`,
+      cause: error,
+    })
+  }
+  if (!allowGaps) return open(name, chosen).catch(onKdrError(signal, explain))
+
+  const chain = await open(name, chosen, true)
+  const archives: RestoreArchive[] = []
+  for (const [at, archive] of chain.archives.entries()) {
+    const next = chain.archives[at + 1]
+    const isBeforeGap = next !== undefined && chain.gaps?.some((gap) => gap.next === next.manifest.name)
+    archives.push(isBeforeGap ? await trimOverlaps(archive, next, signal) : archive)
+  }
+  return { ...chain, archives, gaps: selectGaps(chain, toTime) }
+}
 
 const openState = async (
   open: ChainOpener,
@@ -37,7 +70,7 @@ const openState = async (
     chains.set(other, (await open(other, rest.slice(0, length))).archives)
     rest = rest.slice(length)
   }
-  const chain = await open(name, rest)
+  const chain = await openNamedChain(open, options, rest, signal)
   if (chain.lossy !== null || chain.archives.length === 0) return chain
   if (sources === undefined) return openReleasedMoment(chain, [...chains.values()].flat(), options, signal)
 
@@ -48,7 +81,9 @@ const openState = async (
     toTime === null
       ? await openLatestState(chain.archives, lenders, options, signal)
       : await openStateAtMoment([...chains.values()], lenders, { ...options, toTime, sources }, signal)
-  return { ...chain, ...state }
+  // If other chains have all records of the moment, this one supplies only ACLs and the like.
+  const hasRecords = toTime === null || [sources.active ?? name, sources.next].includes(name)
+  return { ...chain, ...state, ...(chain.gaps && !hasRecords && { gaps: [] }) }
 }
 
 /**
@@ -69,5 +104,6 @@ export const openRestoreChain = async (
   const retained = await applyLogStarts(chain.archives, loaded, options, signal)
   if (retained.archives.some(({ manifest }) => manifest.encryption !== null))
     await tryKeys(listLoadedArchives(retained.archives, loaded), signal)
-  return { ...chain, ...retained }
+  const gaps = chain.gaps?.map((gap) => ({ ...gap, topics: gap.topics.filter((topic) => loaded.has(topic)) }))
+  return { ...chain, ...retained, ...(gaps && { gaps }) }
 }

@@ -55,7 +55,10 @@ const readChainLink = async (
     return {
       name,
       backupManifest: null,
-      problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name },
+      problem: {
+        what: 'this backup is missing: the later backups of its chain can be restored only with --allow-gaps',
+        where: name,
+      },
     }
   }
 }

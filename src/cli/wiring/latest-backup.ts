@@ -1,11 +1,8 @@
 // Resolves the backup name `latest` for the commands of `kdr backup`. If the store has backups of several clusters, kdr
 // asks the cluster for its id to pick the right one. Otherwise it does not connect.
-import {
-  chooseLatest,
-  describeBackupAfterReset,
-  describeOtherClusters,
-  describePassedOver,
-} from '../../backup/choose/latest.ts'
+import { chooseLatest, describeBackupAfterReset, describeOtherClusters } from '../../backup/choose/latest.ts'
+import { describePassedOver } from '../../backup/choose/passed-over.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { loadConfig } from '../../config/load.ts'
 import { onKdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -14,19 +11,19 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
-import { withWorld } from './world.ts'
+import { openLocalState, withWorld } from './world.ts'
 
 /**
  * Returns the name of the backup that `kdr backup show` or `verify` should read. These commands also work without a
- * cluster. For `latest`, it prints a note about each backup that kdr has passed over.
+ * cluster. For `latest`, it prints notes about other backups. `passedOver` has the newer ones that are damaged.
  */
 export const resolveBackupToRead = async (
   invocation: Invocation,
   store: BackupStoreReader,
   command: 'show' | 'verify',
-): Promise<string> => {
+): Promise<{ readonly name: string; readonly passedOver: readonly NotRestoredItem[] }> => {
   const [given, { signal }] = [invocation.args[0] ?? '', invocation.interruption]
-  if (toBackupName(given) !== 'latest') return resolveBackupName(store, given, signal)
+  if (toBackupName(given) !== 'latest') return { name: await resolveBackupName(store, given, signal), passedOver: [] }
   const identify = async () =>
     hasClusterFlags(invocation) ||
     findConfiguredClusterName(invocation, loadConfig(buildConfigRequest(invocation))) !== null
@@ -35,11 +32,9 @@ export const resolveBackupToRead = async (
         ).catch(onKdrError(signal, () => null))
       : null
   const latest = await chooseLatest(store, { identify }, signal)
-  for (const { why } of [
-    ...describeOtherClusters(latest),
-    ...describePassedOver(latest),
-    ...describeBackupAfterReset(latest),
-  ])
+  const { clock } = await openLocalState(invocation.env)
+  const { damage, notes } = await describePassedOver({ store, clock }, latest, 'all', signal)
+  for (const { why } of [...describeOtherClusters(latest), ...damage, ...notes, ...describeBackupAfterReset(latest)])
     printWrapped(invocation.terminal, advise`note: ${why}`)
-  return latest.backup.name
+  return { name: latest.backup.name, passedOver: damage }
 }

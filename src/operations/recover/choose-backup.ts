@@ -72,7 +72,8 @@ export const buildBackupCriteria = async (
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
   // If the store came from the path of a backup, the suggested command must name that folder too.
   const folder = findStore(stores)?.where === chosen.where ? '' : `${chosen.where}/`
-  const command = (backup: string): Message => kdr('recover', 'complete-loss', '--backup', `${folder}${backup}`)
+  const command = (backup: string, ...flags: readonly string[]): Message =>
+    kdr('recover', 'complete-loss', '--backup', `${folder}${backup}`, ...flags)
 
   return {
     name,
@@ -94,7 +95,7 @@ export const withNextBestBackupHint = (
   world: World,
   backup: RestoreOptions,
 ): ArchiveSource => ({
-  open: async (name, progress, signal, route) => {
+  open: async (name, progress, signal, ...route) => {
     const explain = async (error: unknown): Promise<never> => {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
       const chosen = ports.stores.at(backup.store)
@@ -104,7 +105,7 @@ export const withNextBestBackupHint = (
       })
     }
 
-    const { precheck, ...chain } = await source.open(name, progress, signal, route).catch(explain)
+    const { precheck, ...chain } = await source.open(name, progress, signal, ...route).catch(explain)
     if (precheck === undefined) return chain
     return { ...chain, precheck: { ...precheck, run: (...given) => precheck.run(...given).catch(explain) } }
   },

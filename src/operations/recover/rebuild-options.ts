@@ -12,6 +12,7 @@ import { chooseRebuildBackup, UnusableBackupError } from '../../backup/choose/re
 import { withSources } from '../../backup/choose/sources.ts'
 import { METADATA_ENTRY_PATHS } from '../../backup/format/layout.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
+import { openRemainingChain } from '../../backup/read/chain-gaps.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
@@ -66,7 +67,12 @@ const pinBackup = async (
     const { describeRows } = createContentsReader(store, signal)
     try {
       const keyring = await chosen.loadKeyring()
-      const { selected, all } = await chooseRebuildBackup(store, criteria, keyring, signal)
+      const { selected, all } = await chooseRebuildBackup(
+        store,
+        { ...criteria, allowGaps: restore.allowGaps },
+        keyring,
+        signal,
+      )
       ports.showCandidates(await describeRows(lost ? all : compact([selected])), selected, criteria)
 
       const deleted = await lookForDeletedBackups(store, signal)
@@ -201,7 +207,8 @@ const useSavedDeployment = async (
   const chosen = ports.stores.at(backup.store)
 
   return chosen.use(async (store) => {
-    const chain = await openBackupChain(store, backup.name, await chosen.loadKeyring(), signal)
+    const request = [store, backup.name, await chosen.loadKeyring(), signal] as const
+    const chain = backup.allowGaps ? (await openRemainingChain(...request)).archives : await openBackupChain(...request)
     for (const { manifest, metadata } of chain.toReversed()) {
       if (!manifest.entries.some(({ path }) => path === METADATA_ENTRY_PATHS.deployment)) continue
       const { deployment } = await metadata(signal)

@@ -2,6 +2,7 @@
 
 import { chooseLatest, describeBackupAfterReset } from '../../backup/choose/latest.ts'
 import { withOmissions } from '../../backup/choose/omissions.ts'
+import { describePassedOver } from '../../backup/choose/passed-over.ts'
 import { withSources } from '../../backup/choose/sources.ts'
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { describeKnownDamage, findBackup } from '../../backup/read/catalog.ts'
@@ -45,7 +46,8 @@ export const chooseRestoreOptions = async (
   const { signal } = ports.interrupt
   const chosen = ports.stores.choose(backup)
   const stored = withRestoreStore(ports, chosen, choices)
-  const command = (name: string) => kdr('backup', 'restore', name, retentionOnly ? 'retention' : choices.what)
+  const what = retentionOnly ? 'retention' : choices.what
+  const command = (name: string) => kdr('backup', 'restore', name, what)
   const identify = async () => {
     const world = await ports.openWorld('read')
     return identifyCluster(world, command, signal).finally(world.close)
@@ -54,16 +56,22 @@ export const chooseRestoreOptions = async (
   return chosen.use(async (store) => {
     const takesLatest = toBackupName(backup) === 'latest'
     const latest =
-      takesLatest && isCoordinator ? await chooseLatest(store, { identify, toTime: choices.toTime }, signal) : null
+      takesLatest && isCoordinator ? await chooseLatest(store, { ...choices, identify, what }, signal) : null
     const name = takesLatest ? (latest?.backup.name ?? 'latest') : await resolveExistingBackup(store, backup, signal)
     for (const { why } of latest === null ? [] : describeBackupAfterReset(latest)) ports.note(advise`note: ${why}`)
     const damage = await describeKnownDamage(store, name, signal)
     if (damage !== null) ports.note(`note: ${damage}`)
     if (!isCoordinator) return { ...stored, name }
 
-    const keyring = await chosen.loadKeyring()
-    const options = await withSources({ store, keyring }, { ...stored, name }, ports.localState.clock.now(), signal)
-    return latest === null ? options : withOmissions({ store, keyring }, latest, options, signal)
+    const [keyring, { clock }] = [await chosen.loadKeyring(), ports.localState]
+    const options = await withSources({ store, keyring }, { ...stored, name }, clock.now(), signal)
+    if (latest === null) return options
+    const newer = await describePassedOver({ store, clock }, latest, what, signal)
+    const omitted = {
+      ...(newer.damage.length > 0 && { earlierTopics: newer.damage }),
+      ...(newer.notes.length > 0 && { otherBackups: newer.notes }),
+    }
+    return withOmissions({ store, keyring }, latest, { ...options, ...omitted }, signal)
   })
 }
 

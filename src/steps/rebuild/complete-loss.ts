@@ -5,6 +5,7 @@
 // 3. `acceptLossSinceBackup` asks the operator to accept that records written after the backup are lost for good.
 
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
+import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { describeForecast, isForecastNotable } from '../../backup/restore/forecast.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
@@ -40,6 +41,7 @@ import {
   seconds,
 } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { listMissingRecords } from '../restore/consistency.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { getChainChoices, listPastRestores } from '../restore/earlier-restores.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
@@ -486,6 +488,7 @@ export const acceptLossSinceBackup = ({
       allPartitions: true,
       statement: [
         ...describeWindowLoss(target, chosen.value().name, coverage.value().emptied),
+        ...listGapWarnings(chosen.value().gaps),
         ...describeNewerFolders(newerFolders.value()),
         ...describeBorrowedParts(chosen.value().borrowed).map((origin) => `Later changes are lost too: ${origin}`),
       ],
@@ -522,6 +525,8 @@ export const acceptLossSinceBackup = ({
       const { name } = chosen.value()
       const { leftOut } = target
       if (isDatedAhead(target)) return unknown(describeWrongDate(target, name), 'backup')
+      const [missing] = listMissingRecords(chosen.value())
+      if (missing !== undefined) return unknown(`${name} also lacks ${missing.what}`, 'backup')
       if (leftOut.length === 0) return known(computeWindowLength(target), `the date of ${name}`)
       return unknown(`${name} leaves out ${plural(leftOut.length, 'topic')}: ${joinTruncated(leftOut)}`, 'backup')
     },

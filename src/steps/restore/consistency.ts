@@ -2,6 +2,7 @@
 // same moment. Also lists what the operator still has to do for applications with state, such as Kafka Streams.
 
 import { findTransactionalTopics, hasConsistentCut } from '../../backup/moment/rewind.ts'
+import { describeGapRecords } from '../../backup/read/chain-gaps.ts'
 import type { NotRestoredItem, RestoreChain, RewoundTopics } from '../../backup/restore/options.ts'
 import type { RestorePlan } from '../../backup/restore/plan.ts'
 import { isChangelogTopic } from '../../backup/topic-selection.ts'
@@ -57,9 +58,18 @@ export const listOpenState = (
   ])
 }
 
+/** Lists the records of the chosen topics that only missing archives had. */
+export const listMissingRecords = ({ gaps = [] }: Pick<RestoreChain, 'gaps'>): readonly NotRestoredItem[] =>
+  gaps
+    .filter(({ topics }) => topics.length > 0)
+    .map((gap) => ({
+      what: describeGapRecords(gap),
+      why: `kdr cannot read the backups of that time, such as ${gap.missing}`,
+    }))
+
 /** Judges whether the planned topics of this backup chain form a consistent state. */
 export const judgeRestoreConsistency = async (
-  { archives, lossy, moment, rewound, unrewound = [] }: RestoreChain,
+  { archives, lossy, moment, rewound, unrewound = [], gaps = [] }: RestoreChain,
   plan: RestorePlan,
   signal: AbortSignal,
 ): Promise<RestoreConsistency> => {
@@ -83,6 +93,7 @@ export const judgeRestoreConsistency = async (
   return {
     inconsistent: inconsistencies.map(({ what }) => what),
     notRestored: compact([
+      ...listMissingRecords({ gaps }),
       ...(moment?.missing ?? []),
       moment?.afterLastBackup,
       rewound && describeRewind(rewound),

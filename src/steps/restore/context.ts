@@ -120,7 +120,8 @@ export const cacheChainOpener = (source: ArchiveSource): ((options: RestoreOptio
     if (cached !== undefined) return cached
 
     const progress = createReadReporter(world)
-    const open = (name: string, route: ChosenBackup['archives']) => source.open(name, progress, signal, route)
+    const open = (name: string, route: ChosenBackup['archives'], allowGaps?: boolean) =>
+      source.open(name, progress, signal, route, allowGaps)
     const opening = openRestoreChain(open, options, chosen ?? [], signal).catch((error) => {
       opened.delete(key)
       throw error
@@ -160,10 +161,11 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
 /**
  * Whether the chain restores the same records as `archives`. That holds if the archives are identical. It also holds if
  * they have been merged into one that ends at the same backup, and the merge has dropped no expired records. A restore
- * to a point in time needs identical archives, because a merge may change the moment that it goes back to.
+ * to a point in time needs identical archives, because a merge may change the moment that it goes back to. So does
+ * one that allows gaps, because other archives have other records.
  */
 export const hasSameArchives = (
-  chain: Pick<RestoreChain, 'archives' | 'moment' | 'rewound' | 'unrewound'>,
+  chain: Pick<RestoreChain, 'archives' | 'moment' | 'rewound' | 'unrewound' | 'gaps'>,
   archives: ChosenBackup['archives'],
 ): boolean => {
   const manifests = chain.archives.map(({ backupManifest }) => backupManifest)
@@ -171,8 +173,8 @@ export const hasSameArchives = (
   const isIdentical =
     manifests.length === archives.length && manifests.every((one, at) => one.manifest.sha256 === archives[at]?.sha256)
 
-  const isToTime = (chain.moment ?? chain.rewound ?? chain.unrewound) !== undefined
-  if (isIdentical || first === undefined || last === undefined || isToTime) return isIdentical
+  const needsIdentical = (chain.moment ?? chain.rewound ?? chain.unrewound ?? chain.gaps) !== undefined
+  if (isIdentical || first === undefined || last === undefined || needsIdentical) return isIdentical
 
   // A merged archive records the digests of the backups that it replaces. Any of these identifies the chain's end.
   const endDigests = compact([last.manifest, last.merged?.stands_for, last.merged?.replaces.at(-1)])

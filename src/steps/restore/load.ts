@@ -4,6 +4,7 @@
 // To preserve offsets, kdr fills each partition with filler records up to the offset that its first record had in the
 // backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset.
 
+import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
@@ -275,6 +276,7 @@ export const loadRecords = (restore: RestoreContext): Step =>
     preview: ({ partitions, records }) => ({
       sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}`,
       outcome: describeLoadRate(restore.options),
+      changes: listGapWarnings(restore.chosen.valueOrNull()?.gaps),
     }),
     act: (world, _, signal) => loadAllRecords(withPlannedProducer(world, restore), restore, signal),
     expect: (now) =>

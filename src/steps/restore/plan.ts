@@ -53,7 +53,7 @@ import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
-import { judgeRestoreConsistency } from './consistency.ts'
+import { judgeRestoreConsistency, listMissingRecords } from './consistency.ts'
 import {
   type ChosenBackup,
   computeCompareConcurrency,
@@ -132,19 +132,21 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
             name: backupManifest.name,
             sha256: backupManifest.manifest.sha256,
           })),
-          status: archives.every(({ manifest }) => manifest.status === 'complete')
-            ? getBackupStatus({ status: 'complete', topics: newest.manifest.topics_count })
-            : 'incomplete',
+          status:
+            listMissingRecords(chain).length === 0 && archives.every(({ manifest }) => manifest.status === 'complete')
+              ? getBackupStatus({ status: 'complete', topics: newest.manifest.topics_count })
+              : 'incomplete',
           incomplete: incompleteReasons,
           lossy,
           date: newest.manifest.backup_date,
+          gaps: chain.gaps ?? [],
           borrowed: chain.borrowed ?? [],
           postponed: chain.postponed ?? [],
           scope: getBackupScope(newest.manifest),
         },
       }
     },
-    migrate: (journalled) => ({ scope: null, borrowed: [], postponed: [], ...journalled }),
+    migrate: (journalled) => ({ scope: null, gaps: [], borrowed: [], postponed: [], ...journalled }),
     preview: ({ archives }) =>
       options.isTopicRecovery
         ? 'write their digest to the journal'
@@ -152,15 +154,16 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
             sentence: `restore from ${archives.map(({ name }) => name).join(', then ')}`,
             commands: [formatShowCommand(options)],
           },
-    brief: ({ archives, status, incomplete, lossy, borrowed }) =>
-      status === 'complete' && incomplete.length + borrowed.length === 0 && lossy === null
+    brief: ({ archives, status, incomplete, lossy, borrowed, gaps }) =>
+      status === 'complete' && incomplete.length + borrowed.length + gaps.length === 0 && lossy === null
         ? `${archives.at(-1)?.name} is complete (${plural(archives.length, 'archive')})`
         : undefined,
-    summary: ({ archives, status, date, incomplete, lossy, borrowed }) =>
+    summary: ({ archives, status, date, incomplete, lossy, borrowed, gaps }) =>
       compact([
         `${plural(archives.length, 'archive')}, taken ${date}, ${status === 'complete' && borrowed.length > 0 ? 'with all records' : status}`,
         ...describeBorrowedParts(borrowed),
         ...incomplete.slice(0, 3),
+        gaps.length > 0 && `its chain lacks ${joinTruncated(gaps.map(({ missing }) => missing))}`,
         lossy !== null && `LOSSY: ${lossy}`,
       ]).join('; '),
   })

@@ -5,6 +5,7 @@ import { compact, joinTruncated } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { type FollowUp, type Shortfall, shortfall } from '../../model/verdict.ts'
 import { plural } from '../../units.ts'
+import { listMissingRecords } from './consistency.ts'
 import type { RestoreContext } from './context.ts'
 
 export const listUnsavedParts = ({ borrowed = [] }: RestoreChain): readonly NotRestoredItem[] =>
@@ -16,6 +17,7 @@ export const listStateShortfalls = (chain: RestoreChain, isLossAccepted: boolean
   // A run of kdr 0.6.0 has no `moment`, and counts only the records that a merge has put out of reach.
   const records = moment !== undefined || rewound?.isMerged ? (rewound?.skippedRecords ?? 0) : 0
   const items = compact([
+    ...listMissingRecords(chain),
     ...(moment?.missing ?? []),
     !isLossAccepted && moment?.afterLastBackup,
     ...listUnsavedParts(chain),

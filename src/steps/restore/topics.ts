@@ -1,5 +1,6 @@
 // The steps of a restore that delete the topics which the backup replaces, and create the missing topics.
 
+import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import { describeUnsavedRecords, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { compact, inChunksBySize, pick } from '../../collections.ts'
@@ -210,6 +211,7 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
       outcome: restoresData(restore)
         ? 'they keep every record until loading is finished'
         : 'they are empty and have their old settings',
+      changes: restoresData(restore) ? listGapWarnings(restore.chosen.valueOrNull()?.gaps) : [],
       commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) =>
         formatCreateCommand(commands, topic),
       ),

@@ -58,7 +58,12 @@ export interface RestoreWorkerOptions {
   readonly explainDifference: (plan: ShardedLoadPlan) => string | null
   /** Creates the access to the cluster, limited to reading the state of these topics. */
   readonly createWorld: (topics: readonly string[]) => Omit<LoadWorld, 'stallTimeout'>
-  readonly open: (backup: string, signal: AbortSignal, chosen: ShardedLoadPlan['archives']) => Promise<RestoreChain>
+  readonly open: (
+    backup: string,
+    signal: AbortSignal,
+    chosen: ShardedLoadPlan['archives'],
+    allowGaps?: boolean,
+  ) => Promise<RestoreChain>
   readonly report: (text: string) => void
 }
 
@@ -190,7 +195,7 @@ const loadShard = async (
     stallTimeout: plan.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
   }
   const chain = await openRestoreChain(
-    (one, route) => options.open(one, signal, route),
+    (one, ...route) => options.open(one, signal, ...route),
     plan.options,
     plan.archives,
     signal,

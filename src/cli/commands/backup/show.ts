@@ -312,7 +312,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const chosen = chooseBackupStore(invocation, given)
 
   return withStore(chosen, async (store): Promise<ExitName> => {
-    const name = await resolveBackupToRead(invocation, store, 'show')
+    const { name } = await resolveBackupToRead(invocation, store, 'show')
     const legacy = await openIfLegacyArchive(store, name, signal)
     const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
     const chain = legacy === null ? await readChainLinks(store, name, signal) : [{ name, problem: null }]

@@ -28,6 +28,7 @@ export const RESTORE_FLAGS = {
     parse: createIntegerParser(1, 32_767),
   },
   '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
+  '--allow-gaps': 'if archives of the chain are missing, restore the records of the remaining ones',
   '--verify-first': 'read every byte of the backup before the first change, even if it was verified within 7 days',
   ...IN_CLUSTER_FLAGS,
   '--in-cluster':
@@ -55,6 +56,7 @@ export const readRestoreFlags = (invocation: Invocation<RestoreFlagValues>): Res
     ...omitUndefined({ toTime, offsets, replicationFactor, bytesPerSecond: rate, excludeTopics: excludeTopic }),
     ...(first.length > 0 && { first }),
     ...(retainedOnly && { retainedOnly }),
+    ...(invocation.options.allowGaps && { allowGaps: true as const }),
     ...(invocation.options.verifyFirst && { verifyFirst: true as const }),
     ...(inCluster && { pods: { workers, image, secret, claim, ...omitUndefined({ runAs, cpuLimit, mesh }) } }),
   }

@@ -173,7 +173,7 @@ export const runRestoreShard = async (
         explainDifference: ({ options: coordinated }: ShardedLoadPlan) =>
           describeRestoreMismatch(requested, coordinated),
         createWorld: (topics) => buildShardLoadWorld(world, topics, interruption.signal, onProgress),
-        open: (name, signal, chosen) => source.open(name, () => {}, signal, chosen),
+        open: (name, ...request) => source.open(name, () => {}, ...request),
         report: (text) => line.note(text),
       },
       interruption.signal,

@@ -8,6 +8,7 @@ import { openIfLegacyArchive } from '../../../../backup/legacy/loose-archives.ts
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { createReadLease } from '../../../../backup/read/read-leases.ts'
 import { overlayManifestFile, rebuildManifestFile, relistBackup } from '../../../../backup/read/unlisted-archives.ts'
+import type { NotRestoredItem } from '../../../../backup/restore/options.ts'
 import { checkBackupChain, listMissingContent, readChainLinks } from '../../../../backup/verify/check-chain.ts'
 import {
   type BackupVerifyResult,
@@ -24,7 +25,7 @@ import {
   type VerifyWorker,
 } from '../../../../backup/verify/worker-results.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
-import { advise, kdrNext } from '../../../../model/advice.ts'
+import { advise, kdrNext, spellCommands } from '../../../../model/advice.ts'
 import { nameCommand } from '../../../../model/kdr-command.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { CLUSTER_FLAGS, STORE_AS_OF_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
@@ -161,15 +162,24 @@ const readVerifyWorker = (invocation: BackupVerifyInvocation): VerifyWorker | nu
 }
 
 /** Returns the name of the backup. Workers agree on it through the store, so that `latest` is the same for all. */
-const chooseBackupToVerify = async (
-  invocation: Invocation,
-  store: BackupStore,
-  worker: VerifyWorker | null,
-): Promise<string> => {
+const chooseBackupToVerify = async (invocation: Invocation, store: BackupStore, worker: VerifyWorker | null) => {
   const { signal } = invocation.interruption
-  const choose = (): Promise<string> => resolveBackupToRead(invocation, store, 'verify')
-  if (worker === null) return choose()
-  return agreeOnBackupToVerify(store, worker, choose, (await openLocalState(invocation.env)).clock.now(), signal)
+  const own = await resolveBackupToRead(invocation, store, 'verify')
+  if (worker === null) return own
+  const { clock } = await openLocalState(invocation.env)
+  return { ...own, name: await agreeOnBackupToVerify(store, worker, async () => own.name, clock.now(), signal) }
+}
+
+/** `latest` is not intact if kdr had to pass over newer backups, even if the older one is. */
+const addPassedOver = (
+  { terminal }: Invocation,
+  document: BackupVerificationJson,
+  passedOver: readonly NotRestoredItem[],
+): BackupVerificationJson => {
+  if (passedOver.length === 0) return document
+  const problems = passedOver.map(({ what, why }) => ({ where: what, what: spellCommands(why, terminal.selection) }))
+  const outcome = document.outcome === 'corrupt' ? 'corrupt' : 'incomplete'
+  return { ...document, outcome, problems: [...document.problems, ...problems] }
 }
 
 interface VerifyContext {
@@ -185,7 +195,7 @@ const verifyBackup = async (
   { store, worker, line }: VerifyContext,
 ): Promise<BackupVerificationJson | null> => {
   const { signal } = invocation.interruption
-  const name = await chooseBackupToVerify(invocation, store, worker)
+  const { name, passedOver } = await chooseBackupToVerify(invocation, store, worker)
   const { level, relist } = invocation.options
 
   // `rebuilt` is a manifest made from the archive. It is null without --relist, or if the backup still has its
@@ -234,7 +244,7 @@ const verifyBackup = async (
   const document = toDocument(result, relisted)
   // Record the result before it is printed: a kdr that follows this pod may end it as soon as it sees the result.
   await tryRecordVerification(store, invocation, document)
-  return document
+  return addPassedOver(invocation, document, passedOver)
 }
 
 /** The error for a damaged archive advises this command, which has nothing more to say once it has ended with it. */

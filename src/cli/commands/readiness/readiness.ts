@@ -46,7 +46,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { markAbandonedMove } from '../../run/abandoned-move.ts'
+import { markAbandonedMove } from '../../../operations/diagnose/abandoned-move.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import {
   chooseBackupStore,

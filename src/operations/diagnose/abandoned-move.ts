@@ -4,9 +4,9 @@ import { findAbandonment } from '../../engine/abandonment.ts'
 import { PAIR_RUN_KINDS } from '../../model/pair/pair.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
 import type { MirrorGlance } from '../../survey/mirror/pair-state.ts'
-import type { Invocation } from '../invocation.ts'
-import { withClusterName } from '../wiring/cluster-names.ts'
-import { openRunHistory } from './team-history.ts'
+import type { Invocation } from '../../cli/invocation.ts'
+import { withClusterName } from '../../cli/wiring/cluster-names.ts'
+import { openRunHistory } from '../../cli/run/team-history.ts'
 
 export const markAbandonedMove = async <Glance extends MirrorGlance>(
   invocation: Invocation,

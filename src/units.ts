@@ -63,6 +63,10 @@ export const MAX_INSTANT: Instant = 8_640_000_000_000_000
 export const formatInstant = (at: Instant): string =>
   new Date(Math.max(-MAX_INSTANT, Math.min(MAX_INSTANT, at))).toISOString()
 
+/** Formats an instant, or its RFC 3339 text, as `2026-11-23 03:15:00Z`. */
+export const formatUtcTime = (at: Instant | string): string =>
+  (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')
+
 /** The instant of an RFC 3339 text; NaN when it is not one. */
 export const parseInstant = (text: string): Instant => Date.parse(text)
 

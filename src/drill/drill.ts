@@ -15,15 +15,15 @@ import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr, kdrNext } from '../model/advice.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { DIAGNOSIS_ASPECTS, type Diagnosis, nameVerdict, type Survey } from '../model/survey.ts'
+import { type Diagnosis, nameVerdict, type Survey } from '../model/survey.ts'
 import { toOnlyStore } from '../operations/backups.ts'
+import { diagnose } from '../operations/diagnose/diagnose.ts'
 import { type OperationPorts, onOpenWorld } from '../operations/ports.ts'
 import { recover } from '../operations/recover/recover.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { FaultInjector } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
-import { diagnoseCluster } from '../scenarios/diagnose.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
@@ -87,7 +87,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
   const { signal } = deps.interrupt
   const { phases, timed } = createPhaseTimer(clock, onPhase, request.before)
   const ports = { clock, kafka: deps.ports.kafka, probe: deps.write.probe }
-  const healthy = await timed('check that it is healthy', () => waitUntilHealthy(deps))
+  const healthy = await timed('check that it is healthy', () => waitUntilHealthy(request))
   await removeOldLedgers(ports, signal, onPhase)
 
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
@@ -222,18 +222,12 @@ const assessLedgerLoss = async (
   }
 }
 
-type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'interrupt'>
-
-/** Diagnoses until `isFinal` is true or the time is up. Returns the last survey with its diagnosis. */
-const pollDiagnosis = (
-  { observe, ports, interrupt: { signal } }: DiagnosisDeps,
-  isFinal: (diagnosis: Diagnosis) => boolean,
-) => {
-  const read = async () => {
-    const survey = await observe(DIAGNOSIS_ASPECTS, null, signal)
-    return { survey, diagnosis: diagnoseCluster(survey) }
-  }
-  return poll(ports.clock, read, {
+/** Diagnoses until `isFinal` is true or the time is up. The backups of a disposable cluster prove no loss. */
+const pollDiagnosis = async ({ deps, operations }: DrillRequest, isFinal: (diagnosis: Diagnosis) => boolean) => {
+  const { signal } = deps.interrupt
+  const world = { ...(await operations.openWorld('read')), observe: deps.observe }
+  const read = () => diagnose({ world, signal, skipsClients: true }, { ...operations, stores: toOnlyStore(null) })
+  return poll(deps.ports.clock, read, {
     until: ({ diagnosis }) => isFinal(diagnosis),
     every: seconds(1),
     timeout: DIAGNOSIS_TIMEOUT_MS,
@@ -241,7 +235,7 @@ const pollDiagnosis = (
   })
 }
 
-const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: DiagnosisDeps): KdrError => {
+const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: DrillRequest['deps']): KdrError => {
   const labHint =
     ports.platform.kind === 'kubernetes'
       ? ''
@@ -254,23 +248,24 @@ const notHealthyError = (survey: Survey, diagnosis: Diagnosis, { ports }: Diagno
   })
 }
 
-const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<SurveyWith<'brokers'>> => {
-  const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
+const waitUntilHealthy = async (request: DrillRequest): Promise<SurveyWith<'brokers'>> => {
+  const { survey, diagnosis } = await pollDiagnosis(request, ({ verdict }) => verdict === 'healthy')
   if (diagnosis.verdict === 'healthy' && hasFacts(survey, 'brokers')) return survey
-  throw notHealthyError(survey, diagnosis, deps)
+  throw notHealthyError(survey, diagnosis, request.deps)
 }
 
 /**
  * Diagnoses until the verdict shows a failure. If that is not the expected failure, it waits a little longer, because
  * the first symptoms can differ. For example, a quorum counts as lost while it elects a new leader.
  */
-const waitForVerdict = async ({ deps, scenario, expects }: DrillRequest): Promise<DrillDiagnoses> => {
+const waitForVerdict = async (request: DrillRequest): Promise<DrillDiagnoses> => {
+  const { deps, scenario, expects } = request
   const { clock } = deps.ports
   const expected = expects?.verdict ?? scenario.verdict
   // The result has the `first` diagnosis that showed a failure, and the last one as `got`.
   let first: Diagnosis | undefined
   let settlingSince: Instant | null = null
-  const { diagnosis: got } = await pollDiagnosis(deps, (diagnosis) => {
+  const { diagnosis: got } = await pollDiagnosis(request, (diagnosis) => {
     if (expected !== 'healthy' && (diagnosis.verdict === 'healthy' || diagnosis.verdict === 'unknown')) return false
     first ??= diagnosis
     if (expected !== 'healthy' && diagnosis.verdict === expected) return true

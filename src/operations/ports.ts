@@ -8,12 +8,11 @@ import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
 import type { Approver, InterruptSource, RehearsalDeps, RunDeps, RunResult } from '../engine/interaction.ts'
 import type { Runbook } from '../engine/step/runbook.ts'
-import type { StoreEvidence } from '../judgement/store-evidence.ts'
 import type { Message } from '../message.ts'
 import type { StopEvidence } from '../model/broker-stop.ts'
 import type { PlatformLocation } from '../model/location.ts'
 import type { TargetIdentity } from '../model/node.ts'
-import type { Survey } from '../model/survey.ts'
+import type { PairSettings } from '../model/pair/pair.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
 import type { RunLock, RunStore } from '../ports/run-store.ts'
 import type { RunSummary } from '../report/history.ts'
@@ -99,25 +98,35 @@ export interface FoundRun {
   openCluster(run: RunSummary, continued: RunSummary): { ports: OperationPorts; store: string | undefined }
 }
 
-export interface OperationPorts {
+/** The ports that a diagnosis needs. They are apart so that `kdr diagnose` loads nothing of a run. */
+export interface DiagnosisPorts {
+  readonly stores: BackupStores
+  /** Whether another configured cluster has the store `where` too. */
+  isStoreShared(cluster: string, where: string): boolean
+  findPair(cluster: string): Promise<PairSettings | null>
+  /** Opens the pair that has this name or this cluster, or else the only one. */
+  openPair(name: string | undefined, access: 'read' | 'write'): Promise<PairWorld>
+  openLocalState(): Promise<LocalState>
+  /** Returns the runs of this machine, and those of colleagues if the store (of `cluster`) answers at once. */
+  readRuns(cluster?: string): Promise<KnownRuns>
+  /** Returns when a command last found this cluster healthy after a failure. */
+  readHealthyAt(target: TargetIdentity): Promise<Instant | null>
+}
+
+export interface OperationPorts extends DiagnosisPorts {
   readonly interrupt: InterruptSource
   readonly localState: LocalState
   readonly stateFolder: string
-  readonly stores: BackupStores
   /** Returns the ports for another cluster of the configuration, or with this store as the named one. */
   select(selection: { readonly cluster?: string; readonly store?: string | undefined }): OperationPorts
   /** `isRebuild` logs in as the configuration says for a rebuilt cluster. */
   openWorld(access: 'read' | 'write', isRebuild?: boolean): Promise<World>
-  /** Opens the pair that has this name or this cluster, or else the only one. */
-  openPair(name: string | undefined, access: 'read' | 'write'): Promise<PairWorld>
   openSession(world: World, plan: RunPlan, dryRun: boolean): Promise<RunSession>
   openLoadSharing(world: World, request: LoadSharingRequest): Promise<LoadSharing>
   /** Finds the run with this id, or else the latest that can be resumed. */
   findRun(run: string | undefined): Promise<FoundRun>
   /** Returns the runs of this machine and of colleagues, where no run has begun yet or none will. */
   openHistory(world: World): Promise<RunStore>
-  /** Returns when a command last found this cluster healthy after a failure. */
-  readHealthyAt(target: TargetIdentity): Promise<Instant | null>
   /** Returns when and where the cluster of the backup was last alive. */
   findStopEvidence(world: World, pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>): Promise<StopEvidence | undefined>
   /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
@@ -125,8 +134,6 @@ export interface OperationPorts {
     world: World,
     pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>,
   ): Promise<PlatformLocation | undefined>
-  /** Returns null if no store is configured. */
-  compareWithStore(world: World, survey: Survey, signal: AbortSignal): Promise<StoreEvidence | null>
   /** Tells other machines if a restore has brought back the last topics that a reset had taken. */
   noteTopicRestore(world: World, where: string): ReturnType<TopicRestoreNoter>
   /** Saves the schemas of a backup in a file, where a resumed run finds them again. */

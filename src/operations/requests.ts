@@ -81,7 +81,7 @@ export type RunPlan = RecoveryPlan | RestoreRunPlan | MoveRunPlan | AbandonPlan 
 export interface KnownRuns {
   /** Opening the journal of a shared run for writing copies the run to this machine. */
   readonly store: RunStore
-  readonly views: readonly { readonly locks: readonly TeamLock[] }[]
+  readonly views: readonly { readonly locks: readonly TeamLock[]; readonly problem: Error | null }[]
   /** Returns who has locked a cluster, looking at both the cluster's own lock and the lock in the backup store. */
   inspectLock(lock: RunLock, target: TargetIdentity): ReturnType<RunLock['inspect']>
 }

@@ -9,6 +9,7 @@ import type { PermissionScope } from '../ports/platform.ts'
 import { listPastRtoSeconds, type RunSummary } from '../report/history.ts'
 import { diagnoseCluster } from '../scenarios/diagnose.ts'
 import { seconds } from '../units.ts'
+import { diagnose } from './diagnose/diagnose.ts'
 import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts'
 import type { OperationPorts, RunOperator, RunSession } from './ports.ts'
 import type { RunPlan, RunRequest } from './requests.ts'
@@ -140,6 +141,8 @@ const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Opti
     ports: world.ports,
     observe: world.observe,
     diagnose: diagnoseCluster,
+    diagnoseWithStore: async (survey) =>
+      (await diagnose({ world, survey, signal: ports.interrupt.signal, skipsClients: true }, ports)).diagnosis,
     isDryRun: world.write === null,
     events: (event) => {
       scope.onEvent?.(event)

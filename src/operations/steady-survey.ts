@@ -41,10 +41,14 @@ const hasMetChangingTopic = async (
   )
 }
 
-export const takeSteadySurvey = async (world: World, signal: AbortSignal): Promise<Survey> => {
+export const takeSteadySurvey = async (
+  world: World,
+  signal: AbortSignal,
+  aspects = DIAGNOSIS_ASPECTS,
+): Promise<Survey> => {
   let earlierOrphans: string | null = null
   const look = async () => {
-    const survey = await world.observe(DIAGNOSIS_ASPECTS, null, signal)
+    const survey = await world.observe(aspects, null, signal)
     const orphans = findOrphanedFolders(survey)
     const hasNewOrphans = orphans !== null && orphans !== earlierOrphans
     earlierOrphans = orphans

@@ -5,12 +5,12 @@ import type { EventSink } from '../engine/events.ts'
 import type { Approver } from '../engine/interaction.ts'
 import { createReceipt } from '../engine/step.ts'
 import { KdrError } from '../errors.ts'
-import type { StoreEvidence } from '../judgement/store-evidence.ts'
 import { advise, kdr } from '../model/advice.ts'
 import type { Survey } from '../model/survey.ts'
 import type { WriteTest } from '../model/write-test.ts'
 import type { RunLock } from '../ports/run-store.ts'
 import type { MetricsReader } from '../ports/services.ts'
+import type { ClusterFindings } from '../scenarios/diagnose.ts'
 import type { MemberlessGroupFinder } from '../scenarios/verify/application.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,
@@ -21,15 +21,13 @@ import {
 import { buildVerifyRunbook } from '../scenarios/verify/runbook.ts'
 import { buildWriteTestRunbook } from '../scenarios/verify/writes.ts'
 import { findStore } from './backups.ts'
+import { diagnose } from './diagnose/diagnose.ts'
 import type { OperationPorts } from './ports.ts'
-import type { KnownRuns } from './requests.ts'
 import { performRun } from './run.ts'
-import type { LocalState, World } from './world.ts'
+import type { World } from './world.ts'
 
 export interface VerifyRequest extends Pick<VerifyOptions, 'parts' | 'schemas' | 'baseline' | 'load'> {
   readonly metrics: MetricsReader | null
-  /** Returns the runs and locks that kdr knows now. */
-  readonly readRuns: () => Promise<KnownRuns>
 }
 
 /** The engine requires an approver, but no step of a verification asks for approval. */
@@ -39,11 +37,7 @@ export const NEVER_ASKED_APPROVER: Approver = { ask: () => Promise.reject(new Er
  * Returns a stand-in for the cluster's lock. It fails if a recovery is running, but takes no lock itself, so that a
  * verification never blocks a recovery. This is safe, because a verification writes only to test topics of its own.
  */
-const createReadOnlyLock = (
-  lock: RunLock,
-  readRuns: VerifyRequest['readRuns'],
-  actor: LocalState['actor'],
-): RunLock => ({
+const createReadOnlyLock = (lock: RunLock, { readRuns, localState: { actor } }: OperationPorts): RunLock => ({
   covers: lock.covers,
   inspect: (target) => lock.inspect(target),
   acquire: async (target, run) => {
@@ -69,27 +63,30 @@ const createMemberlessFinder =
   }
 
 /** Runs one verification. The returned `parts` are fewer than requested if it ended early. */
-export const verify = async ({ metrics, readRuns, ...choices }: VerifyRequest, ports: OperationPorts) => {
+export const verify = async ({ metrics, ...choices }: VerifyRequest, ports: OperationPorts) => {
   const parts: VerifyPartReport[] = []
   const ids = choices.parts.map(getVerifyStepId)
   const onEvent: EventSink = (event) => {
     if (event.type === 'step.settled' && ids.includes(event.step)) parts.push(event.target as VerifyPartReport)
   }
 
-  let compared = null as { readonly survey: Survey; readonly store: StoreEvidence | null } | null
+  let findings = null as ClusterFindings | null
   const result = await performRun<VerifyOptions>(ports, { onEvent }, async (scope) => {
     const world = scope.keep(await ports.openWorld('write'))
     const { rebuild, thresholds, platform } = world.settings
     const configured = Object.entries(thresholds).filter(([, value]) => value !== undefined)
-    const compare = async (survey: Survey) => {
-      const store = await ports.compareWithStore(world, survey, ports.interrupt.signal)
-      compared = { survey, store }
-      return store
+    const diagnoseSurvey = async (survey: Survey) => {
+      const skipsClients = !choices.parts.includes('system')
+      findings = await diagnose(
+        { world, survey, signal: ports.interrupt.signal, skipsClients, needsStore: true },
+        ports,
+      )
+      return findings
     }
     return {
-      world: { ...world, lock: createReadOnlyLock(world.lock, readRuns, ports.localState.actor) },
+      world: { ...world, lock: createReadOnlyLock(world.lock, ports) },
       session: await scope.openSession(world, { kind: 'verification' }),
-      runbook: buildVerifyRunbook(metrics, world.ports.kafka, compare, createMemberlessFinder(ports, world)),
+      runbook: buildVerifyRunbook(metrics, world.ports.kafka, diagnoseSurvey, createMemberlessFinder(ports, world)),
       options: {
         ...choices,
         thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, ...Object.fromEntries(configured) },
@@ -101,21 +98,18 @@ export const verify = async ({ metrics, readRuns, ...choices }: VerifyRequest, p
       skipsBaseline: true,
     }
   })
-  return { result, parts, compared }
+  return { result, parts, findings }
 }
 
 /**
  * Tests writes on the cluster that `survey` has just shown to be healthy. The run takes no survey of its own. Throws if
  * it ends before the test has a result.
  */
-export const verifyWrites = async (
-  { survey, readRuns }: Pick<VerifyRequest, 'readRuns'> & { readonly survey: Survey },
-  ports: OperationPorts,
-): Promise<WriteTest> => {
+export const verifyWrites = async (survey: Survey, ports: OperationPorts): Promise<WriteTest> => {
   const receipt = createReceipt<WriteTest>()
   const { why, exit, hint } = await performRun<object>(ports, {}, async (scope) => {
     const world = scope.keep(await ports.openWorld('write'))
-    const lock = createReadOnlyLock(world.lock, readRuns, ports.localState.actor)
+    const lock = createReadOnlyLock(world.lock, ports)
     return {
       world: { ...world, lock, observe: async () => survey },
       session: await scope.openSession(world, { kind: 'verification' }),

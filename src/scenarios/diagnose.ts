@@ -1,10 +1,14 @@
 // Diagnoses a cluster: applies the rules of all scenarios to a survey, and finds the scenario that fits.
+
+import type { ClientReport } from '../judgement/diagnosis/client-findings.ts'
 import { createDiagnoser } from '../judgement/diagnosis/diagnose.ts'
 import type { DiagnosisContext } from '../judgement/diagnosis/rules.ts'
 import { buildDiagnosisTable } from '../judgement/diagnosis/table.ts'
+import { addTrimmedReplicas } from '../judgement/diagnosis/trimmed-replicas.ts'
 import { adviseExportFirst, mayHoldLastSchemas } from '../judgement/schema-registry.ts'
 import { addStoreFinding, judgeStoreEvidence, type StoreEvidence } from '../judgement/store-evidence.ts'
 import { advise } from '../model/advice.ts'
+import type { ClientView } from '../model/client-view.ts'
 import { type Diagnosis, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { SCENARIOS } from './index.ts'
 
@@ -13,6 +17,15 @@ const applyRules = createDiagnoser(buildDiagnosisTable(SCENARIOS))
 interface ClusterContext extends DiagnosisContext {
   /** What the backup store shows. Without it, the diagnosis is only about the servers. */
   readonly store?: StoreEvidence | null
+}
+
+/** What the operation `diagnose` has found, with its evidence. */
+export interface ClusterFindings extends Required<Pick<ClusterContext, 'store' | 'trimmed'>> {
+  readonly survey: Survey
+  /** The diagnosis of the servers and their data, by which kdr chooses recoveries. */
+  readonly diagnosis: Diagnosis
+  readonly clients: ClientReport
+  readonly clientView?: ClientView
 }
 
 const diagnoseWithEvidence = (survey: Survey, { store = null, ...context }: ClusterContext): Diagnosis => {
@@ -34,4 +47,4 @@ const putExportFirst = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
 }
 
 export const diagnoseCluster = (survey: Survey, context: ClusterContext = {}): Diagnosis =>
-  putExportFirst(diagnoseWithEvidence(survey, context), survey)
+  addTrimmedReplicas(putExportFirst(diagnoseWithEvidence(survey, context), survey), context)

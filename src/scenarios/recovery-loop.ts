@@ -62,7 +62,7 @@ export interface RecoveryLoopDeps<State extends DiagnosedState> {
   diagnose(): Promise<State>
   run(request: RecoveryRequest, state: State): Promise<{ exit: ExitName; events: readonly RunEvent[] }>
   /** Tests writes on a cluster that looks healthy, and returns its state with the result taken into account. */
-  testWrites?(state: State): Promise<State>
+  testWrites(state: State): Promise<State>
   /** Pauses before the next diagnosis, because the cluster may be about to settle. */
   wait(duration: Millis, state: State): Promise<void>
   /**
@@ -371,7 +371,7 @@ const diagnoseAndTest = async <State extends DiagnosedState>(
     (end === 'healthy' || end === 'by-hand') &&
     !isKafkaFailing(state.diagnosis) &&
     describeDifferingLists(state.survey) !== null
-  return ((endsHealthy && !isLeftToRun) || doubtsRegistry) && deps.testWrites ? deps.testWrites(state) : state
+  return (endsHealthy && !isLeftToRun) || doubtsRegistry ? deps.testWrites(state) : state
 }
 
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */

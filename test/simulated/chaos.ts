@@ -8,20 +8,17 @@ import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunResult } from '../../src/engine/interaction.ts'
 import type { Runbook } from '../../src/engine/step.ts'
 import { KdrError } from '../../src/errors.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import { interceptRequests } from '../../src/ports/intercept.ts'
-import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { judgeKeptRecords, judgeStatedLoss } from '../chaos/judge.ts'
 import { pickRandom } from '../chaos/plan.ts'
-import { NO_ABORT } from '../helpers/no-abort.ts'
 import {
   checkAssessmentClaims,
   checkDiagnosisClaims,
+  checkHealthClaims,
   checkResultClaims,
-  checkVerificationClaims,
   type SavedBaseline,
   saveBaseline,
 } from './false-claims.ts'
@@ -39,7 +36,7 @@ import {
 import type { AcknowledgedRecord } from './inspector.ts'
 import { handOverRecords } from './ledger.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
-import { operate } from './operations.ts'
+import { diagnoseComposed, operate } from './operations.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 /** Most of a run is polling, which is not under test here. */
@@ -189,11 +186,7 @@ const makeSlowApprover = (
 }
 
 const readAdvice = async (simulation: Simulation): Promise<Pick<ChaosCase, 'scenario' | 'broker'> | null> => {
-  const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT))
-  const broker = next.indexOf('--broker')
-  return next[0] === 'recover' && next[1] !== undefined
-    ? { scenario: next[1], broker: broker < 0 ? null : Number(next[broker + 1]) }
-    : null
+  return (await diagnoseComposed(composeRun(simulation).deps)).diagnosis.recovery
 }
 
 export interface ChaosResult {
@@ -287,6 +280,6 @@ export const runChaosCase = async (
   const later = after.reboot()
   claims.push(...(await checkDiagnosisClaims(later)))
   for (const baseline of saved)
-    claims.push(...(await checkAssessmentClaims(later, baseline)), ...(await checkVerificationClaims(later)))
+    claims.push(...(await checkAssessmentClaims(later, baseline)), ...(await checkHealthClaims(later)))
   return { simulation: later, story, result, problems: [...harms, ...claims] }
 }

@@ -1,20 +1,26 @@
 // Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only
 // false good news counts.
+
+import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
+import { compact } from '../../src/collections.ts'
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/impact.ts'
+import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
+import { spellCommands } from '../../src/model/advice.ts'
 import { OFFSETS_TOPIC } from '../../src/model/contents.ts'
+import { VERIFY_RUNBOOK_ID } from '../../src/model/run-id.ts'
 import type { SavedSurvey } from '../../src/model/saved-survey.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
-import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
 import { DEFAULT_VERIFY_THRESHOLDS, type VerifyOptions } from '../../src/scenarios/verify/report.ts'
-import { buildVerifyRunbook } from '../../src/scenarios/verify/runbook.ts'
 import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { makeReadyFacts } from '../helpers/readiness.ts'
+import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRun } from './harness.ts'
 import { getRecordId } from './ledger.ts'
-import { operate } from './operations.ts'
+import { diagnoseComposed, operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 /** Partitions without a serving leader, or without one of their replicas. */
@@ -58,11 +64,10 @@ const reportFalseClaim = (claim: string, problems: readonly string[]): readonly 
 /** `healthy` and `Impact: none` of `kdr diagnose`. */
 export const checkDiagnosisClaims = async (simulation: Simulation): Promise<readonly string[]> => {
   const degraded = listDegradedPartitions(simulation)
-  const [survey, problems] = await observeWithProblems(
+  const [{ survey, diagnosis }, problems] = await observeWithProblems(
     () => listProblems(simulation),
-    () => composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, NO_ABORT),
+    () => diagnoseComposed(composeRun(simulation).deps),
   )
-  const diagnosis = diagnoseCluster(survey)
   return [
     ...(diagnosis.verdict === 'healthy' ? reportFalseClaim('healthy', problems) : []),
     ...(computeClientImpact(survey, diagnosis).level === 'no impact'
@@ -74,8 +79,7 @@ export const checkDiagnosisClaims = async (simulation: Simulation): Promise<read
   ]
 }
 
-/** The PASS of `kdr verify system`. */
-export const checkVerificationClaims = async (simulation: Simulation): Promise<readonly string[]> => {
+const passesVerification = async (simulation: Simulation): Promise<boolean> => {
   const options: VerifyOptions = {
     parts: ['system'],
     thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, uptime: 0 },
@@ -89,14 +93,55 @@ export const checkVerificationClaims = async (simulation: Simulation): Promise<r
   const { deps } = composeRun(simulation, { pace: { poll: seconds(10), heartbeat: seconds(60) } })
   const run = {
     ...deps,
-    scenario: buildVerifyRunbook(null, simulation.ports.kafka),
+    scenario: { id: VERIFY_RUNBOOK_ID },
     options,
   } as unknown as RunDeps<VerifyOptions>
-  const [result, problems] = await observeWithProblems(
+  return (await operate(run).catch(() => null))?.exit === 'ok'
+}
+
+const passesReadiness = async (simulation: Simulation): Promise<boolean> => {
+  const found = await diagnoseComposed(composeRun(simulation).deps, { skipsClients: true, needsStore: true })
+  const health = checkReadiness(makeReadyFacts(found), []).find(({ id }) => id === 'health')
+  return health?.result === 'PASS'
+}
+
+/** Whether `kdr recover` would end as healthy without a run. */
+const needsNoRecovery = async (simulation: Simulation): Promise<boolean> => {
+  const { end } = await recoverUntilHealthy({
+    diagnose: async () => toDiagnosedState(await readDiagnosisView(simulation)),
+    run: async () => ({ exit: 'ok', events: [] }),
+    testWrites: () => Promise.reject(new Error('a dry run writes nothing')),
+    wait: (duration) => simulation.clock.sleep(duration),
+    now: () => simulation.clock.now(),
+    takeOver: null,
+    isDryRun: true,
+  })
+  return end === 'healthy'
+}
+
+/** Returns the reason of a diagnosis that needs a repair or a decision. */
+const findDiagnosedNeed = async (simulation: Simulation): Promise<string | null> => {
+  const { verdict, because, storedData } = (await diagnoseComposed(composeRun(simulation).deps)).diagnosis
+  return storedData === 'missing' || (verdict !== 'healthy' && verdict !== 'unknown') ? spellCommands(because) : null
+}
+
+/**
+ * The health that `kdr verify system`, `kdr readiness` and `kdr recover` report. The simulation must bear it out, and
+ * the diagnosis must not need a repair or a decision both before and after.
+ */
+export const checkHealthClaims = async (simulation: Simulation): Promise<readonly string[]> => {
+  const need = await findDiagnosedNeed(simulation)
+  const [claims, problems] = await observeWithProblems(
     () => listProblems(simulation),
-    () => operate(run).catch(() => null),
+    async () =>
+      compact([
+        (await passesVerification(simulation)) && 'PASS of kdr verify',
+        need !== null && (await passesReadiness(simulation)) && 'health of kdr readiness',
+        need !== null && (await needsNoRecovery(simulation)) && 'healthy of kdr recover',
+      ]),
   )
-  return result?.exit === 'ok' ? reportFalseClaim('PASS', problems) : []
+  const isLasting = need !== null && claims.length > 0 && (await findDiagnosedNeed(simulation)) !== null
+  return claims.flatMap((claim) => reportFalseClaim(claim, isLasting ? [...problems, need] : problems))
 }
 
 export interface SavedBaseline {

@@ -2,14 +2,11 @@
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import { KdrError } from '../../src/errors.ts'
 import { spellCommands } from '../../src/model/advice.ts'
-import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
-import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
-import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, listViolations } from './harness.ts'
-import { operate } from './operations.ts'
+import { diagnoseComposed, operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(60) }
@@ -78,7 +75,7 @@ export const followDiagnosis = async (simulation: Simulation, maxRounds = 5): Pr
   await simulation.clock.sleep(minutes(1))
   for (let round = 0; round < maxRounds; round += 1) {
     await simulation.clock.sleep(seconds(20))
-    const { verdict, because, next, instead } = diagnoseCluster(await deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT))
+    const { verdict, because, next, instead } = (await diagnoseComposed(deps)).diagnosis
     if (next.length === 0) {
       rounds.push(spellCommands({ verdict, because, command: '', outcome: null, why: instead ?? '' }))
       if (isRecovered(simulation)) return rounds

@@ -4,17 +4,14 @@ import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { loadRunState } from '../../src/engine/runner.ts'
 import { spellCommands } from '../../src/model/advice.ts'
-import { DIAGNOSIS_ASPECTS } from '../../src/model/survey.ts'
-import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { judgeIncident } from '../chaos/judge.ts'
-import { NO_ABORT } from '../helpers/no-abort.ts'
 import { listProblems } from './false-claims.ts'
 import { composeRun } from './harness.ts'
 import { handOverRecords } from './ledger.ts'
-import { operate } from './operations.ts'
+import { diagnoseComposed, operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(5), heartbeat: seconds(60) }
@@ -64,7 +61,7 @@ export const runCommand = async (
 }
 
 export const diagnoseNow = async (simulation: Simulation) =>
-  diagnoseCluster(await composeRun(simulation.beside()).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT))
+  (await diagnoseComposed(composeRun(simulation.beside()).deps)).diagnosis
 
 /** A rebuild needs a backup, and the operator's choice of it. */
 const isCommand = (advice: string): boolean =>

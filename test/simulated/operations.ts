@@ -14,6 +14,7 @@ import { isPairRunKind } from '../../src/model/pair/pair.ts'
 import { ABANDON_RUNBOOK_ID, VERIFY_RUNBOOK_ID } from '../../src/model/run-id.ts'
 import { runAbandon } from '../../src/operations/abandon/abandon.ts'
 import { toOnlyStore } from '../../src/operations/backups.ts'
+import { type DiagnosisRequest, diagnose } from '../../src/operations/diagnose/diagnose.ts'
 import { move } from '../../src/operations/move/move.ts'
 import type { OperationPorts, RunSession } from '../../src/operations/ports.ts'
 import { resolveScenario } from '../../src/operations/recover/options.ts'
@@ -60,7 +61,7 @@ const asRealCluster = (ports: ReadPorts): ReadPorts => {
   return { ...ports, platform: { ...ports.platform, identity } }
 }
 
-const openPorts = <Options>(
+export const openPorts = <Options>(
   deps: RunDeps<Options>,
   change: RunbookChange<Options> = (same) => same,
 ): OperationPorts => {
@@ -115,7 +116,10 @@ const openPorts = <Options>(
     readHealthyAt: async () => null,
     findStopEvidence: async () => rebuild?.stopEvidence,
     findLastLocation: async () => undefined,
-    compareWithStore: async () => null,
+    isStoreShared: () => false,
+    findPair: async () => null,
+    openLocalState: async () => ports.localState,
+    readRuns: async () => history,
     noteTopicRestore: async () => ({ reset: null }),
     saveBackupSchemas: () => Promise.reject(new Error('give the run a file of schemas')),
     exists: () => true,
@@ -124,6 +128,12 @@ const openPorts = <Options>(
     adviseOnCluster: () => {},
   }
   return ports
+}
+
+/** Diagnoses the cluster of a composed run. */
+export const diagnoseComposed = async <Options>(deps: RunDeps<Options>, request: Partial<DiagnosisRequest> = {}) => {
+  const ports = openPorts(deps)
+  return diagnose({ world: await ports.openWorld('read'), signal: deps.interrupt.signal, ...request }, ports)
 }
 
 /** A rebuild names no backup, so that the operation chooses it. */
@@ -158,8 +168,7 @@ export const operate = async <Options>(
   }
   if (id === VERIFY_RUNBOOK_ID) {
     const request = pick(options as VerifyOptions, ['parts', 'schemas', 'baseline', 'load'])
-    const readRuns = async () => ({ store: deps.store, views: [], inspectLock: async () => null })
-    return (await verify({ ...request, metrics: null, readRuns }, ports)).result
+    return (await verify({ ...request, metrics: null }, ports)).result
   }
   return recover({ scenario: resolveScenario(id), choices: toChoices(options as RecoveryOptions), takeOver }, ports)
 }

@@ -4,12 +4,13 @@ import { findIncidentRuns, readLossSoFar } from '../../src/engine/incident.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { isLossFound } from '../../src/model/loss.ts'
 import { resolveScenario } from '../../src/operations/recover/options.ts'
+import { verifyWrites } from '../../src/operations/verify.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/recovery-loop.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRealRun } from './harness.ts'
-import { operate } from './operations.ts'
+import { openPorts, operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
 /** `given` applies to every run. `beforeRun` happens between a diagnosis and its run. */
@@ -21,6 +22,10 @@ export const recoverAlone = (
 ) =>
   recoverUntilHealthy({
     diagnose: async () => toDiagnosedState(await diagnose(simulation)),
+    testWrites: async ({ survey }) => {
+      const writeTest = await verifyWrites(survey, openPorts(composeRealRun(simulation.beside())))
+      return toDiagnosedState(await diagnose(simulation, undefined, writeTest))
+    },
     run: async ({ scenario, broker, resume }) => {
       await beforeRun?.()
       const events: RunEvent[] = []

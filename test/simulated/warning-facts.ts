@@ -81,6 +81,8 @@ const FACTS: Readonly<Record<keyof typeof warnings, ((cluster: SimCluster) => bo
   KEEP_SCHEMAS_TOPIC: (cluster) => works(cluster, findSchemas(cluster)?.leader ?? -1),
   KEEP_CONNECT_WORKERS: null,
   NO_APPLICATION_RESTART: null,
+  NO_TRIMMED_LEADER: (cluster) =>
+    [...cluster.disks.values()].some((logs) => [...logs.values()].some(({ removed }) => removed)),
 }
 
 const JUDGED = Object.entries(warnings).flatMap(([name, { text }]) => {

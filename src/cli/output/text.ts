@@ -5,7 +5,6 @@ import { joinTruncated } from '../../collections.ts'
 import { type Message, spellCommands } from '../../model/advice.ts'
 import { escapeControlChars } from '../../model/escaping.ts'
 import { splitOutsideCommands } from '../../model/kdr-command.ts'
-import { formatInstant, type Instant } from '../../units.ts'
 import { countColumns } from '../screen.ts'
 import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
 
@@ -204,7 +203,3 @@ export const formatLabelledValues = (
 }
 
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')
-
-/** Formats an instant, or its RFC 3339 text, as `2026-11-23 03:15:00Z`. */
-export const formatUtcTime = (at: Instant | string): string =>
-  (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')

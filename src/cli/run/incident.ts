@@ -4,13 +4,7 @@
 // time to a file on this machine. Otherwise the next failure would count as the same incident, and inherit its loss.
 import { basename } from 'node:path'
 import { toTeamLockName } from '../../backup/runs/team-lock.ts'
-import {
-  findIncidentRuns,
-  type IncidentSources,
-  involvesLostData,
-  isIncidentOver,
-  readLossSoFar,
-} from '../../engine/incident.ts'
+import { findIncidentRuns, involvesLostData, isIncidentOver, readLossSoFar } from '../../engine/incident.ts'
 import { errorMessage } from '../../errors.ts'
 import { formatLostRecords, isLossFound, type Loss } from '../../model/loss.ts'
 import type { TargetIdentity } from '../../model/node.ts'
@@ -22,12 +16,8 @@ import { openIncidentEnds } from '../wiring/world.ts'
 
 const toFileName = (target: TargetIdentity): string => basename(toTeamLockName(target))
 
-/** Returns what the engine needs to find an open incident: the past runs, and when the cluster was last healthy. */
-export const readIncidentSources = async (
-  env: Invocation['env'],
-  runs: RunStore,
-  target: TargetIdentity,
-): Promise<IncidentSources> => ({ runs, healthyAt: (await openIncidentEnds(env)).read(toFileName(target)) })
+export const readHealthyAt = async (env: Invocation['env'], target: TargetIdentity) =>
+  (await openIncidentEnds(env)).read(toFileName(target))
 
 /**
  * Ends the open incident if the diagnosis shows a healthy cluster. If that incident has lost data, this prints and
@@ -40,7 +30,7 @@ export const endIncident = async (
   diagnosis: Diagnosis,
 ): Promise<Loss | null> => {
   if (diagnosis.verdict !== 'healthy') return null
-  const incidentRuns = findIncidentRuns(await readIncidentSources(env, runs, target), target, takenAt)
+  const incidentRuns = findIncidentRuns({ runs, healthyAt: await readHealthyAt(env, target) }, target, takenAt)
   const last = incidentRuns.at(-1)
   if (last === undefined) return null
   if (!isIncidentOver(diagnosis, { isVerified: false, hasLostData: involvesLostData(incidentRuns) })) return null

@@ -3,7 +3,6 @@
 import { existsSync } from 'node:fs'
 import { omitUndefined } from '../../collections.ts'
 import { resolveStateDir } from '../../config/load.ts'
-import { compareWithStore } from '../../operations/diagnose/evidence.ts'
 import type { FoundRun, OperationPorts } from '../../operations/ports.ts'
 import { tryNoteLosses } from '../../operations/resets/notes.ts'
 import type { LocalState } from '../../operations/world.ts'
@@ -11,13 +10,12 @@ import type { Invocation } from '../invocation.ts'
 import { printCandidates } from '../output/candidates.ts'
 import { printWrapped } from '../output/text.ts'
 import { refineSelection } from '../terminal.ts'
-import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
+import { chooseStoreByLocation } from '../wiring/backup-store.ts'
 import { withClusterName } from '../wiring/cluster-names.ts'
-import { openPair, selectPair } from '../wiring/pair.ts'
 import { findLastLocation, findStopEvidence } from '../wiring/sightings.ts'
 import { openLocalState, openWorld } from '../wiring/world.ts'
 import { parseForcedGuards, parseGrants } from './approval.ts'
-import { readIncidentSources } from './incident.ts'
+import { openDiagnosisPorts } from './diagnosis-ports.ts'
 import { toResetTarget } from './resets.ts'
 import { readSchemasFlag } from './schemas-file.ts'
 import type { SessionSettings } from './session.ts'
@@ -25,22 +23,17 @@ import { findTeamOfRun } from './team-deps.ts'
 import { openRunHistory } from './team-history.ts'
 
 const buildPorts = (invocation: Invocation, settings: SessionSettings, localState: LocalState): OperationPorts => {
-  const { terminal, interruption, env, options } = invocation
+  const { terminal, interruption, env } = invocation
   return {
+    ...openDiagnosisPorts(invocation),
     interrupt: interruption,
     localState,
     stateFolder: resolveStateDir(env),
-    stores: {
-      isNamed: options.store !== undefined,
-      choose: (backup) => toStoreAccess(chooseBackupStore(invocation, backup)),
-      at: (where) => toStoreAccess(chooseStoreByLocation(invocation, where)),
-    },
     select: ({ cluster, store }) => {
       const named = cluster === undefined ? invocation : withClusterName(invocation, cluster)
       return buildPorts({ ...named, options: { ...named.options, ...omitUndefined({ store }) } }, settings, localState)
     },
     openWorld: (access, usesRebuildLogin = false) => openWorld({ ...invocation, usesRebuildLogin }, access),
-    openPair: async (name, access) => openPair(invocation, await selectPair(invocation, name), access),
     openSession: async (world, plan, dryRun) =>
       (await import('./session.ts')).openRunSession(invocation, world, { plan, dryRun }, settings),
     openLoadSharing: async (...request) => (await import('./load-sharing.ts')).openLoadSharing(invocation, ...request),
@@ -56,10 +49,8 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
     },
     openHistory: async (world) =>
       (await openRunHistory(invocation, { also: findTeamOfRun(invocation, world, undefined, () => {}) })).store,
-    readHealthyAt: async (target) => (await readIncidentSources(env, localState.store, target)).healthyAt,
     findStopEvidence: (...request) => findStopEvidence(invocation, ...request),
     findLastLocation: (...request) => findLastLocation(invocation, ...request),
-    compareWithStore: (...request) => compareWithStore(invocation, ...request),
     noteTopicRestore: (world, where) =>
       tryNoteLosses(toResetTarget({ invocation, world, chosen: chooseStoreByLocation(invocation, where) }), 'restore'),
     saveBackupSchemas: async (world, backup) => {

@@ -1,5 +1,4 @@
 // Connects a command line to the search for lost data in src/operations/resets.
-import { resolveConfiguredStore } from '../../config/backup.ts'
 import { describeReset, describeSmallLoss } from '../../judgement/store-evidence.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import type { ResetTarget } from '../../operations/resets/compare.ts'
@@ -8,10 +7,7 @@ import type { World } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 import { type ChosenStore, toStoreAccess } from '../wiring/backup-store.ts'
-import { loadCommandConfig } from '../wiring/cluster-names.ts'
-import { findPairOfCluster } from '../wiring/pair.ts'
-import { openLocalState } from '../wiring/world.ts'
-import { openRunHistory } from './team-history.ts'
+import { openDiagnosisPorts } from './diagnosis-ports.ts'
 
 interface CommandTarget {
   readonly invocation: Invocation
@@ -22,17 +18,8 @@ interface CommandTarget {
 export const toResetTarget = ({ invocation, world, chosen }: CommandTarget): ResetTarget => ({
   world,
   access: toStoreAccess(chosen),
-  isStoreNamed: invocation.options.store !== undefined,
+  ports: openDiagnosisPorts(invocation),
   interrupt: invocation.interruption.signal,
-  isStoreShared: () => {
-    const config = loadCommandConfig(invocation)
-    return Object.keys(config.settings.clusters ?? {}).some(
-      (name) => name !== world.name && resolveConfiguredStore(config, name, process.cwd()) === chosen.where,
-    )
-  },
-  findPair: () => findPairOfCluster(invocation, world.name),
-  openLocalState: () => openLocalState(invocation.env),
-  openTeamRuns: async () => (await openRunHistory(invocation, { quick: true })).store,
 })
 
 /** Warns if a new backup or saved state lacks data that an earlier backup has. */

@@ -6,7 +6,6 @@ import type { EventSink } from '../../engine/events.ts'
 import type { RunResult } from '../../engine/interaction.ts'
 import { EXIT_CODES } from '../../errors.ts'
 import type { OwnStep } from '../../model/own-steps.ts'
-import { diagnoseWithStore } from '../../operations/diagnose/evidence.ts'
 import type { RunOperator, RunSession } from '../../operations/ports.ts'
 import type { RunPlan } from '../../operations/requests.ts'
 import type { World } from '../../operations/world.ts'
@@ -267,7 +266,6 @@ export const openRunSession = async (
     return {
       scenario: report.watch?.(runbook) ?? runbook,
       observe,
-      diagnoseWithStore: (now) => diagnoseWithStore(invocation, world, now, interruption.signal),
       ...pick(terminal, ['redact', 'selection']),
       typed: readTypedCommand(approving),
       force: parseForcedGuards(approving),

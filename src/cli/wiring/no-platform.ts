@@ -4,13 +4,11 @@
 import { connect } from 'node:net'
 import { buildOnReadOptions } from '../../adapters/system/streams.ts'
 import { KdrError } from '../../errors.ts'
-import { advise, asNext, formatKdrCommand, kdrNext } from '../../model/advice.ts'
+import { advise, asNext, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
 import { known, type UnknownValue } from '../../model/known.ts'
 import { type ClusterNode, toKafkaIdentity } from '../../model/node.ts'
-import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
-import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 
@@ -111,26 +109,6 @@ export const withKafkaNodeList = (
     signal.throwIfAborted()
     return id === null ? target : { ...target, identity: toKafkaIdentity(id) }
   },
-})
-
-/** Replaces an advised `kdr recover`, which kdr would refuse, by `kdr show` with the same arguments. */
-const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
-  if (advice.recovery === null) return advice
-  const show = formatKdrCommand(['show', ...listRecoveryArguments({ ...advice.recovery, ifNeeded: false })])
-  return {
-    ...advice,
-    ...NO_RECOVERY,
-    instead: advice.instead ?? advise`kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
-  }
-}
-
-/**
- * Changes the advice of a diagnosis from `kdr recover`, which needs a platform, to `kdr show`, which prints the steps
- * to do by hand.
- */
-export const withManualRecovery = (diagnosis: Diagnosis): Diagnosis => ({
-  ...toManualAdvice(diagnosis),
-  incidents: diagnosis.incidents.map(toManualAdvice),
 })
 
 /** Returns a platform whose actions on nodes all fail with `no-platform`. It can still connect to addresses. */

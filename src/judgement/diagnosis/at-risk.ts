@@ -55,7 +55,7 @@ import {
 
 const AT_RISK = 'at-risk'
 
-const findStopRefusal = (now: Survey, broker: number) =>
+export const findStopRefusal = (now: Survey, broker: number) =>
   brokerStopGuards().flatMap((guard) => guard.check(now, { broker }))[0]
 
 /**

@@ -48,7 +48,6 @@ type ClientFindingKind =
   | 'group-may-reset'
   | 'idle-group-outside-log'
   | 'internal-topic-not-creatable'
-  | 'trimmed-replica'
 
 export interface ClientFinding {
   readonly kind: ClientFindingKind
@@ -461,7 +460,7 @@ export const judgeClients = (
  * the cluster, or end by themselves.
  */
 export const needsRepair = ({ kind }: ClientFinding): boolean =>
-  kind === 'group-outside-log' || kind === 'unresponsive-broker' || kind === 'trimmed-replica'
+  kind === 'group-outside-log' || kind === 'unresponsive-broker'
 
 /** Returns the finding that changes the verdict of the servers, or undefined if their verdict stays. */
 export const findVerdictFinding = ({ verdict }: Diagnosis, { findings }: ClientReport): ClientFinding | undefined =>

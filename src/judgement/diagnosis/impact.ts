@@ -101,7 +101,6 @@ const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
   'group-may-reset',
   'idle-group-outside-log',
   'internal-topic-not-creatable',
-  'trimmed-replica',
 ])
 
 /** Describes the impact when no partition lacks a leader or a replica. */

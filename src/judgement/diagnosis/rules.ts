@@ -7,7 +7,7 @@ import { advise, asNext, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import type { Evidence } from '../../model/evidence.ts'
 import { hasFacts, listIdlessStoppedNodes, listUnmatchedBrokerNodes } from '../../model/facts.ts'
-import { isKnownTrue, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownTrue, type Known, type ValueSource, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import { getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { SchemaKey } from '../../model/schema-registry.ts'
@@ -37,6 +37,7 @@ import {
   passCheck,
   skipCheck,
 } from '../findings.ts'
+import type { TrimmedBroker } from '../loss/removed-segments.ts'
 import { adviseNetworkCheck } from '../plans/stalled-links.ts'
 import { findUnreadWorkload } from '../survey-views.ts'
 
@@ -140,6 +141,8 @@ export interface DiagnosisContext {
   readonly expectedClusterId?: string | null
   /** Schemas of a backup that the registry lacks. */
   readonly lostSchemas?: { readonly backup: string; readonly versions: readonly SchemaKey[] } | undefined
+  /** The brokers whose preferred replicas lack old records, or null if kdr has found none. */
+  readonly trimmed?: Known<readonly TrimmedBroker[]> | null
 }
 
 /** Facts that several rules need, computed once. */

@@ -8,6 +8,7 @@ import { falseHealthRule } from './false-health.ts'
 import { rejectedSettingsRule } from './rejected-settings.ts'
 import type { DiagnosisRule, DiagnosisTableRule } from './rules.ts'
 import { applicationFailureRule, connectFailureRule } from './services.ts'
+import { trimmedReplicaRule } from './trimmed-replicas.ts'
 import { unfinishedRestoreRule } from './unfinished-restore.ts'
 
 /**
@@ -55,9 +56,9 @@ export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): 
   )
   const general = [rejectedSettingsRule, clientsAtRiskRule, connectFailureRule, applicationFailureRule]
   return {
-    // The rule for an unfinished restore comes last, because a restore can only be resumed once every other problem of
-    // the brokers is repaired.
-    rows: [...general, ...scenarioRules, falseHealthRule, unfinishedRestoreRule].sort(
+    // A restore can only be resumed once the problems before its rule are repaired. Trimmed replicas come last, because
+    // the diagnosis names them beside any other problem.
+    rows: [...general, ...scenarioRules, falseHealthRule, unfinishedRestoreRule, trimmedReplicaRule].sort(
       (one, other) => getRuleRank(one) - getRuleRank(other),
     ),
     decisions: new Map(scenarios.flatMap(({ id, diagnosis }) => (diagnosis ? [[id, diagnosis.applies]] : []))),

@@ -84,6 +84,10 @@ export const NO_UNCLEAN_ELECTION: DiagnosisWarning = {
       : mayHaveOfflineRecords(facts.survey) && facts.ids.length + facts.uninspectedNodes.length > 1,
 }
 
+export const NO_TRIMMED_LEADER: DiagnosisWarning = {
+  text: 'do not elect preferred leaders before the repair: every replica would then delete the old records',
+}
+
 export const NO_PREFERRED_ELECTION: DiagnosisWarning = {
   text: 'do not elect preferred leaders before the repair: this broker would lead partitions',
   holds: ({ survey }, brokers) =>

@@ -6,6 +6,8 @@
 // start itself, it cuts leader-epoch-checkpoint at that offset (UnifiedLog.maybeIncrementLogStartOffset). So leader
 // epochs that begin before the first segment are the trace of a removal. The trace survives restarts, until Kafka next
 // moves the start. Tiered logs look like that every day, and are left out.
+
+import type { Message } from '../../model/advice.ts'
 import {
   classifyFolderName,
   findFile,
@@ -19,6 +21,7 @@ import { EPOCH_CHECKPOINT, readLogStarts } from '../../model/damaged-files/tieri
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { formatPartition, parsePartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, minutes, plural } from '../../units.ts'
 import { isTopicTiered } from './tiering.ts'
@@ -84,6 +87,15 @@ export interface LateReplica extends TopicPartition {
 export interface TrimmedReplica extends LateReplica {
   readonly leader: number
   readonly from: number
+}
+
+/** A running broker with such replicas. */
+export interface TrimmedBroker {
+  readonly broker: number
+  readonly replicas: readonly TrimmedReplica[]
+  /** Whether its recovery would repair a replica: the disk shows the removal, and kdr may keep the broker stopped. */
+  readonly isRepairable: boolean
+  readonly repair: FollowUp<Message>
 }
 
 /** Lists the logs of a broker that lack segments which Kafka has not deleted. */

@@ -13,6 +13,7 @@ import type { PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes } from '../../units.ts'
 import type { RebuildLoginVerdict } from '../rebuild-login.ts'
+import type { StoreEvidence } from '../store-evidence.ts'
 
 /** The severities, the worst first. */
 export const READINESS_SEVERITIES = ['critical', 'high', 'medium', 'low'] as const
@@ -97,6 +98,7 @@ export interface StoredBackupDrill {
 export interface ReadinessFacts {
   readonly survey: Survey
   readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'recovery' | 'unfinishedRestore'>
+  readonly store?: StoreEvidence | null
   readonly commands: PlatformCommands
   /** The platform's settings for each node, such as probes and budgets. Null if the platform has no such settings. */
   readonly precautions: Known<readonly NodePrecautions[]> | null

@@ -1,8 +1,5 @@
 // Finds what the unfinished and the abandoned runs of a cluster have left changed, for the diagnosis and the handover.
 
-import type { Invocation } from '../../cli/invocation.ts'
-import { readIncidentSources } from '../../cli/run/incident.ts'
-import { findPairOfCluster, openPair, selectPair } from '../../cli/wiring/pair.ts'
 import { groupBy } from '../../collections.ts'
 import { readAbandonAttempt } from '../../engine/abandonment.ts'
 import { MAX_INCIDENT_IDLE_MS } from '../../engine/incident.ts'
@@ -20,6 +17,7 @@ import { acceptsResume, listRecentRuns, type RunSummary } from '../../report/his
 import type { SurveyTaker } from '../../survey/observe.ts'
 import { createPairObserver } from '../../survey/pair/observe-pair.ts'
 import { type Millis, parseInstant } from '../../units.ts'
+import type { DiagnosisPorts } from '../ports.ts'
 import type { World } from '../world.ts'
 
 /** Reads the temporary changes of these runs, which are ordered newest first. What a finished run leaves is meant. */
@@ -55,9 +53,9 @@ export const listUncheckedChanges = (store: RunStore, summary: RunSummary): read
 
 /** Surveys both clusters of a pair, as the move itself does. */
 const createMoveObserver =
-  (invocation: Invocation, move: NonNullable<TemporaryChange['move']>): SurveyTaker =>
+  (ports: DiagnosisPorts, move: NonNullable<TemporaryChange['move']>): SurveyTaker =>
   async (...request) => {
-    const pair = await openPair(invocation, await selectPair(invocation, move.pair), 'read')
+    const pair = await ports.openPair(move.pair, 'read')
     const { primary, standby } = pair.ports
     const [from, to] = move.kind === 'failback' ? [standby, primary] : [primary, standby]
     const [source, target] = [from, to].map(({ alias }) => pair.worlds[alias]) as [World, World]
@@ -87,12 +85,12 @@ interface LeftChangeRequest {
 }
 
 export const findLeftChanges = async (
-  invocation: Invocation,
+  ports: DiagnosisPorts,
   world: World,
   { store, workingRun, ...request }: LeftChangeRequest,
 ): Promise<readonly DescribedChange[]> => {
   const { survey } = request
-  const pair = await findPairOfCluster(invocation, world.name)
+  const pair = await ports.findPair(world.name)
   const runs = [...listRecentRuns(store)].filter(
     ({ started, copyOf }) =>
       started !== null &&
@@ -103,7 +101,7 @@ export const findLeftChanges = async (
   const { changes, hasEndedBefore, ...ofRuns } = readChangesOfRuns(runs)
 
   // A node that is down after kdr has seen the cluster healthy has failed again.
-  const { healthyAt } = await readIncidentSources(invocation.env, store, survey.target)
+  const healthyAt = await ports.readHealthyAt(survey.target)
   const current = changes.filter(
     ({ kind, run, move }) =>
       run !== workingRun && (kind !== 'stopped-nodes' || move !== undefined || !hasEndedBefore(run, healthyAt ?? 0)),
@@ -114,7 +112,7 @@ export const findLeftChanges = async (
       const move = group[0]?.move
       return observeLeftChanges(
         group,
-        move ? { ...sources, survey: null, observe: createMoveObserver(invocation, move) } : sources,
+        move ? { ...sources, survey: null, observe: createMoveObserver(ports, move) } : sources,
       )
     }),
   )

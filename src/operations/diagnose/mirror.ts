@@ -7,11 +7,6 @@
 import { listRestorableBackups } from '../../backup/choose/history.ts'
 import { findNewestWholeBackup } from '../../backup/choose/whole-cluster.ts'
 import { scanBackupStore } from '../../backup/read/catalog.ts'
-import type { Invocation } from '../../cli/invocation.ts'
-import { formatUtcTime } from '../../cli/output/text.ts'
-import { markAbandonedMove } from './abandoned-move.ts'
-import { findBackupStore, withoutOutageWait, withStore } from '../../cli/wiring/backup-store.ts'
-import { withPairOfCluster } from '../../cli/wiring/pair.ts'
 import { compact, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
@@ -24,7 +19,10 @@ import { raceAbort } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { SCENARIOS } from '../../scenarios/index.ts'
 import { awaitsFailback, getMirrorLagLimit, glanceAtPair, type MirrorGlance } from '../../survey/mirror/pair-state.ts'
-import { formatDuration, type Instant, type Millis, parseInstant, seconds } from '../../units.ts'
+import { formatDuration, formatUtcTime, type Instant, type Millis, parseInstant, seconds } from '../../units.ts'
+import type { DiagnosisPorts } from '../ports.ts'
+import type { World } from '../world.ts'
+import { markAbandonedMove } from './abandoned-move.ts'
 import type { MirrorDiagnosis, RecoveryChoice } from './view.ts'
 
 /** The timeout for each request to one cluster of the pair. */
@@ -33,31 +31,14 @@ const PAIR_TIMEOUT_MS = seconds(7)
 const STORE_TIMEOUT_MS = seconds(1)
 
 /**
- * Reads the state of the cluster's pair. Returns null if it belongs to none, and the error message if reading fails.
- */
-export const glanceAtPairOf = (
-  invocation: Invocation,
-  cluster: string,
-  clock: Clock,
-  signal: AbortSignal,
-): Promise<MirrorGlance | string | null> =>
-  raceAbort(
-    withPairOfCluster(invocation, cluster, async (pair) =>
-      markAbandonedMove(invocation, await glanceAtPair(pair, SIDE_TIMEOUT_MS, signal)),
-    ),
-    clock.deadline(PAIR_TIMEOUT_MS, signal),
-  ).catch(unlessAborted(signal, errorMessage))
-
-/**
  * Returns the time of the newest complete backup. Returns null if there is none, if kdr cannot tell in time, or if it
  * cannot tell this cluster's backups from those of others.
  */
-export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock: Clock, signal: AbortSignal) => {
+const findLastBackupTime = ({ stores }: DiagnosisPorts, survey: Survey, clock: Clock, signal: AbortSignal) => {
   const deadline = clock.deadline(STORE_TIMEOUT_MS, signal)
   const read = async (): Promise<Instant | null> => {
-    const chosen = findBackupStore(invocation)
-    if (chosen === null) return null
-    return withStore(withoutOutageWait(chosen), async (store) => {
+    const access = stores.choose().withoutOutageWait()
+    return access.use(async (store) => {
       const listing = await scanBackupStore(store, deadline)
       const ids = unique(compact(listing.backups.map((backup) => backup.cluster_id)))
       const id = ids.length === 1 ? ids[0] : valueForDisplay(survey.clusterId, undefined)
@@ -69,7 +50,7 @@ export const findLastBackupTime = (invocation: Invocation, survey: Survey, clock
 }
 
 /** Whether the cluster is so badly broken that kdr should offer a failover. */
-export const isClusterDown = ({ verdict }: Diagnosis, { partitions }: Survey): boolean =>
+const isClusterDown = ({ verdict }: Diagnosis, { partitions }: Survey): boolean =>
   ['complete-loss', 'multi-broker', 'zookeeper'].includes(verdict) || (verdict !== 'healthy' && !partitions.known)
 
 /** Judges the mirror by its lag. `record` is the stored state of the pair, which shows a failover or failback. */
@@ -176,5 +157,26 @@ export const diagnoseMirror = (
       canFailOver && isClusterDown(diagnosis, survey)
         ? listChoices(reading, diagnosis, survey, backedUpAt, objectives)
         : [],
+  }
+}
+
+/** Reads the state of the pair. Returns a function that judges the mirror once the survey is done. */
+export const startMirrorDiagnosis = async (
+  ports: DiagnosisPorts,
+  world: World,
+  pair: PairSettings,
+  signal: AbortSignal,
+) => {
+  const { clock } = world.ports
+  const read = async () => {
+    const opened = await ports.openPair(pair.name, 'read')
+    return markAbandonedMove(ports, await glanceAtPair(opened.ports, SIDE_TIMEOUT_MS, signal).finally(opened.close))
+  }
+  const deadline = clock.deadline(PAIR_TIMEOUT_MS, signal)
+  const glance = await raceAbort(read(), deadline).catch(unlessAborted(signal, errorMessage))
+  return async (survey: Survey, diagnosis: Diagnosis) => {
+    const backedUpAt = isClusterDown(diagnosis, survey) ? await findLastBackupTime(ports, survey, clock, signal) : null
+    const { name: cluster, settings } = world
+    return diagnoseMirror(pair, glance, { cluster, diagnosis, survey }, backedUpAt, settings.objectives)
   }
 }

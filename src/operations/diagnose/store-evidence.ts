@@ -1,13 +1,5 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { readHasUserRecords } from '../../backup/resets/records.ts'
-import type { Invocation } from '../../cli/invocation.ts'
-import { toResetTarget } from '../../cli/run/resets.ts'
-import {
-  chooseBackupStore,
-  loadDecryptionKeys,
-  openBackupStore,
-  withoutOutageWait,
-} from '../../cli/wiring/backup-store.ts'
 import { compact } from '../../collections.ts'
 import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
@@ -17,6 +9,7 @@ import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
 import { findLostSchemas } from '../lost-schemas.ts'
+import type { DiagnosisPorts } from '../ports.ts'
 import { compareTopics } from '../resets/compare.ts'
 import type { World } from '../world.ts'
 
@@ -35,7 +28,8 @@ const readClusterTopics = async (kafka: KafkaReader, survey: Survey, signal: Abo
 
 /** Compares the cluster with the configured store. Throws only if `signal` aborts. */
 export const readStoreEvidence = async (
-  { invocation, world }: { readonly invocation: Invocation; readonly world: World },
+  ports: DiagnosisPorts,
+  world: World,
   survey: Survey,
   timeout: Millis,
   signal: AbortSignal,
@@ -52,8 +46,8 @@ export const readStoreEvidence = async (
   const { partitions, brokers, complete } = seen.value
 
   const open = async () => {
-    const chosen = withoutOutageWait(chooseBackupStore(invocation))
-    return { chosen, store: await openBackupStore(chosen, { create: false }) }
+    const chosen = ports.stores.choose().withoutOutageWait()
+    return { chosen, store: await chosen.open() }
   }
   const opening = open()
   const scanning = raceAbort(
@@ -67,7 +61,7 @@ export const readStoreEvidence = async (
     const endpoints = compact(brokers.map(({ endpoint }) => endpoint))
     const present = { clusterId: seen.value.clusterId, topics: partitions.topics, endpoints }
     const { compared, reset, smallLoss, unread } = await compareTopics({
-      ...toResetTarget({ invocation, world, chosen }),
+      ...{ ports, world, access: chosen, interrupt: signal },
       ...scanned,
       present,
       table: partitions,
@@ -85,7 +79,7 @@ export const readStoreEvidence = async (
     if (clusterId === null || !listing.backups.some(({ cluster_id }) => cluster_id === clusterId))
       return known(null, SOURCE)
     if (!registry.value.stored.known) return registry.value.stored
-    const opened = { store, listing, keyring: await loadDecryptionKeys(chosen) }
+    const opened = { store, listing, keyring: await chosen.loadKeyring() }
     const cluster = { ...survey, clusterId: known(clusterId, SOURCE) }
     const lost = await findLostSchemas(
       opened,

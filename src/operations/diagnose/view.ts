@@ -80,7 +80,7 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Spelt<Diagnosis>, 
   /** The kind of the finding about clients that is the main result, or null if the main result is about the servers. */
   readonly verdictFinding: ClientFinding['kind'] | null
   /** What kdr has read about clients. With `--watch`, the next diagnosis compares its groups with these. */
-  readonly clientView?: ClientView
+  readonly clientView?: ClientView | undefined
   readonly impact: ClientImpact
   /** The state of the mirror, or null if the cluster belongs to no pair. */
   readonly mirror: MirrorDiagnosis<string> | null

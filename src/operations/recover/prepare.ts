@@ -13,6 +13,7 @@ import {
 } from '../../scenarios/scenario.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { openRecoveryStore, openRestoreSources, releaseLeasesOfEndedRun } from '../backups.ts'
+import { compareWithStore } from '../diagnose/evidence.ts'
 import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
 import type { PreparedRun, RunScope } from '../run.ts'
@@ -26,12 +27,12 @@ import { buildResumedOptions, buildScenarioOptions, confirmStoppedConnect, withC
  */
 const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: Instant): ScenarioSources => {
   const [cluster, { clock }] = [world.name, world.ports]
-  const compareWithStore = (now: Survey) => ports.compareWithStore(world, now, ports.interrupt.signal)
+  const compare = (now: Survey) => compareWithStore(ports, world, now, ports.interrupt.signal)
   try {
     const chosen = ports.stores.choose()
     return {
       ...NO_SCENARIO_SOURCES,
-      compareWithStore,
+      compareWithStore: compare,
       findNewestBackup: (clusterId, signal) =>
         chosen.use((store) => findNewestBackedUpLogs(store, clusterId, { began, now: clock.now() }, signal)),
       findNewestSurvey: (clusterId, signal) =>
@@ -40,7 +41,7 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
   } catch (error) {
     return {
       ...NO_SCENARIO_SOURCES,
-      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error), compareWithStore }),
+      ...(!hasCode(error, 'no-store') && { findNewestBackup: () => Promise.reject(error), compareWithStore: compare }),
     }
   }
 }

@@ -23,23 +23,16 @@ import type { RunStore } from '../../ports/run-store.ts'
 import { readRunSummary } from '../../report/history.ts'
 import { listWholeRestores } from '../../report/restore-records.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import type { StoreAccess } from '../ports.ts'
-import type { LocalState, World } from '../world.ts'
+import type { DiagnosisPorts, StoreAccess } from '../ports.ts'
+import type { World } from '../world.ts'
 
 /** A cluster and its backup store, with what this machine knows about them. */
 export interface ResetTarget {
   readonly world: World
   readonly access: StoreAccess
-  /** Whether the operator has named the store, instead of using the configured one. */
-  readonly isStoreNamed: boolean
+  readonly ports: DiagnosisPorts
   /** Aborts when the operator interrupts kdr. */
   readonly interrupt: AbortSignal
-  /** Whether another configured cluster has the same store. */
-  isStoreShared(): boolean
-  findPair(): Promise<PairSettings | null>
-  openLocalState(): Promise<LocalState>
-  /** Returns the runs of this machine, and those of colleagues if the store answers at once. */
-  openTeamRuns(): Promise<RunStore>
 }
 
 export interface ResetContext extends ResetTarget, Pick<TruncationSearch, 'table' | 'after'> {
@@ -64,14 +57,16 @@ const isFormerCluster = async (context: ResetContext, last: EarlierState): Promi
   const own = [...present.endpoints, ...world.endpoints, ...settings.bootstrap]
   const hasOwnAddress = endpoints.some((address) => own.includes(address))
   // Two Kubernetes clusters may use the same names.
-  if (context.isStoreShared()) return hasOwnAddress && !(await hasBrokerSince(context, takenAt))
+  if (context.ports.isStoreShared(world.name, context.access.where))
+    return hasOwnAddress && !(await hasBrokerSince(context, takenAt))
   if (hasOwnAddress) return true
   const otherIds = new Set(listing.backups.map(({ cluster_id }) => cluster_id).filter((id) => id !== present.clusterId))
   if (otherIds.size > 1) return false
 
   // New hosts and a new managed cluster have new addresses too. Their clients create only the old topics again.
   const formerTopics = new Set(listUserTopics(last))
-  const mayReplaceIt = !context.isStoreNamed && listUserTopics(present).every((topic) => formerTopics.has(topic))
+  const mayReplaceIt =
+    !context.ports.stores.isNamed && listUserTopics(present).every((topic) => formerTopics.has(topic))
   if (mayReplaceIt && !(await hasBrokerSince(context, takenAt))) return true
 
   if (settings.platform.kind !== 'docker') return false
@@ -123,7 +118,7 @@ const findRemainder = async (
   const { world, access, store, present, signal } = context
   const { kind, name } = found.before
   if (listUserTopics(present).length === 0) return {}
-  if (hasRestoringRun((await context.openLocalState()).store, context, found, pair)) return null
+  if (hasRestoringRun((await context.ports.openLocalState()).store, context, found, pair)) return null
 
   const hasRecords = async () => {
     const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
@@ -133,13 +128,13 @@ const findRemainder = async (
   const lacks =
     isFilled && (await findMetadataLacks(world.ports, { store, keyring: await access.loadKeyring() }, name, signal))
   if (lacks === null) return null
-  if (hasRestoringRun(await context.openTeamRuns(), context, found, pair)) return null
+  if (hasRestoringRun((await context.ports.readRuns()).store, context, found, pair)) return null
   return lacks ? { lacks } : {}
 }
 
 const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<ClusterReset | null> => {
   const { present, signal } = context
-  const pair = await context.findPair()
+  const pair = await context.ports.findPair(context.world.name)
   const { before } = found
   const reset: ClusterReset = {
     source: `${before.kind === 'backup' ? 'backup' : 'the saved state'} ${before.name}`,
@@ -172,8 +167,8 @@ const findClosingReason = async (
     const counted = countLostByTopic(runs, world.name, note.lastSeenAt)
     return lacking.every(({ name, lost }) => lost <= (counted.get(name) ?? 0))
   }
-  if (isExplained((await context.openLocalState()).store)) return 'explained'
-  return isExplained(await context.openTeamRuns()) ? 'explained' : null
+  if (isExplained((await context.ports.openLocalState()).store)) return 'explained'
+  return isExplained((await context.ports.readRuns()).store) ? 'explained' : null
 }
 
 const toTruncationReset = ({ backup: { name }, lacking }: Truncation, isInPair: boolean): ClusterReset => ({
@@ -210,7 +205,7 @@ export const compareTopics = async (context: ResetContext) => {
   const cluster = { ports: world.ports, clusterId: present.clusterId }
   const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
   const { truncations: all, unread } = await raceAbort(finding, signal)
-  const pair = all.length === 0 ? null : await context.findPair()
+  const pair = all.length === 0 ? null : await context.ports.findPair(context.world.name)
   const truncations = await Promise.all(
     all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, pair) })),
   )

@@ -110,7 +110,7 @@ export const noteLosses = (
     const context = { ...target, store, listing, present, table, after, signal }
     const comparison = await compareTopics(context)
 
-    const { user, host } = (await target.openLocalState()).actor
+    const { user, host } = (await target.ports.openLocalState()).actor
     const write = async (notes: readonly NewNote[]) => {
       for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
     }

@@ -1,7 +1,7 @@
 // Builds the tasks that recover one broker, which steps.ts arranges into numbered steps. The first task finds out which
 // broker has failed, and the others read its result.
 import { needsRestartWhileServing } from '../../judgement/brokers/status.ts'
-import { type Known, known } from '../../model/known.ts'
+import { isKnownTrue, type Known, known, mapKnown } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
@@ -10,6 +10,7 @@ import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { hasStalledReplica } from '../../steps/brokers/stalled-follower.ts'
 import { reconnectBroker } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
+import { findTrimmedBrokers } from '../../steps/checks/old-records.ts'
 import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/repair-and-start.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
@@ -34,7 +35,10 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
   const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<Known<boolean>> => {
     const { broker, healthy } = failed.value()
     const isWanted = healthy && (!options.ifNeeded || needsRestartWhileServing(now, broker))
-    return healthy && !isWanted && options.ifStalled ? hasStalledReplica(world, broker) : known(isWanted, 'survey')
+    if (!healthy || isWanted) return known(isWanted, 'survey')
+    const trimmed = (await findTrimmedBrokers(world, now, brokerInputs.disks.leaderStarts)) ?? known([], 'ListOffsets')
+    const isTrimmed = mapKnown(trimmed, (all) => all.some((each) => each.broker === broker && each.isRepairable))
+    return options.ifStalled && !isKnownTrue(isTrimmed) ? hasStalledReplica(world, broker) : isTrimmed
   }
 
   return {

@@ -52,6 +52,7 @@ import {
   type VerifyChecks,
   type VerifyOptions,
   type VerifyPartReport,
+  type VerifySetup,
 } from './report.ts'
 import type { KafkaMetadataReader } from './system.ts'
 
@@ -247,7 +248,7 @@ const downgradeIfTopicsHidden = async (
 
 /** Builds the step that judges the applications, the test event and the consumer lag. */
 export const verifyApplications = (
-  options: VerifyOptions,
+  options: VerifySetup,
   kafka: KafkaMetadataReader,
   problems: ApplicationProblems,
   probeFailures: ProbeFailures,

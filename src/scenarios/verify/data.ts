@@ -7,20 +7,11 @@ import type { GradedCheck } from '../../judgement/findings.ts'
 import { failCheck, joinTruncated, unknownCheck } from '../../judgement/findings.ts'
 import { findOrphanedFolders } from '../../judgement/quorum/forgotten-topics.ts'
 import { getRegistryView, listMemoryOnlySchemas } from '../../judgement/schema-registry.ts'
-import { checkStoredData, type StoreComparer } from '../../judgement/store-evidence.ts'
-import { STANDARD_ASPECTS } from '../../model/survey.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import { checkStoredData } from '../../judgement/store-evidence.ts'
+import type { ClusterFindings } from '../diagnose.ts'
 
-export const checkData = async (
-  world: ReadWorld,
-  compare: StoreComparer | undefined,
-): Promise<readonly GradedCheck[]> => {
-  const now = await world.survey([...STANDARD_ASPECTS, 'schemas', 'restore-signs'])
-  const [store, orphans, inMemory] = [
-    await compare?.(now),
-    findOrphanedFolders(now),
-    listMemoryOnlySchemas(getRegistryView(now)),
-  ]
+export const checkData = ({ survey: now, store }: ClusterFindings): readonly GradedCheck[] => {
+  const [orphans, inMemory] = [findOrphanedFolders(now), listMemoryOnlySchemas(getRegistryView(now))]
   return compact<GradedCheck>([
     {
       id: 'restore-finished',

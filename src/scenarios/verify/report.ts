@@ -11,7 +11,6 @@ import {
 } from '../../judgement/findings.ts'
 import type { GroupLag, LoadTestResult, SpeedThresholds } from '../../judgement/performance.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
-import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { DEFAULT_IGNORED_GROUPS } from '../../model/group-progress.ts'
@@ -24,8 +23,10 @@ import type { ReadWorld } from '../../ports/world.ts'
 import type { LoadTestLimits } from '../../steps/checks/verify-probes.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import type { ClusterFindings } from '../diagnose.ts'
 import type { RebuildOptions } from '../scenario.ts'
 import { checkData } from './data.ts'
+import { addDiagnosis, diagnoseLasting } from './diagnosis.ts'
 import type { VerifyPart } from './id.ts'
 
 interface VerifyThresholds extends HealthThresholds, SpeedThresholds {
@@ -245,9 +246,9 @@ export const summarizeChecks = (checks: readonly GradedCheck[]): Message => {
 /** The id of the step that has the report of this part. */
 export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
 
-/** The options of a verification, and its access to the backup store. */
+/** The options of a verification, and the operation that diagnoses its cluster. */
 export interface VerifySetup extends VerifyOptions {
-  readonly compareWithStore?: StoreComparer | undefined
+  readonly diagnose: (now: Survey) => Promise<ClusterFindings>
 }
 
 /** Builds the step of one part. It runs `judge`, adds the commands for a check by hand, and journals the report. */
@@ -265,10 +266,12 @@ export const buildVerifyStep = (
       const judged = await judge(world)
       const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = judged
       const input = { now, commands: world.platform.commands, options, hasStreamsGroups: judged.hasStreamsGroups }
-      const ofData = part === options.parts[0] ? await checkData(world, options.compareWithStore) : []
+      const found = part === options.parts[0] ? await diagnoseLasting(world, options.diagnose, checks) : null
+      const ofData = found === null ? [] : checkData(found)
       // The checks of the data belong to the system. Another part shows them only if they find something.
       const shown = ofData.filter(({ result }) => part === 'system' || (result !== 'PASS' && result !== 'NOT_CHECKED'))
-      const reported = [...checks, ...shown].map((check) => ({
+      const all = [...checks, ...shown]
+      const reported = (found && part === 'system' ? addDiagnosis(all, found) : all).map((check) => ({
         ...check,
         commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input),
       }))

@@ -7,7 +7,6 @@ import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../
 import { type Runbook, type Step, verify } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { computeOverallGrade, describeChecksWithGrade, type GradedCheck } from '../../judgement/findings.ts'
-import type { StoreComparer } from '../../judgement/store-evidence.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { VERIFY_RUNBOOK_ID } from '../../model/run-id.ts'
@@ -20,7 +19,7 @@ import { hours, seconds } from '../../units.ts'
 import { type MemberlessGroupFinder, selectApplications, verifyApplications } from './application.ts'
 import type { VerifyPart } from './id.ts'
 import { type LoadTestHolder, verifyPerformance } from './performance.ts'
-import { summarizeChecks, type VerifyOptions } from './report.ts'
+import { summarizeChecks, type VerifyOptions, type VerifySetup } from './report.ts'
 import { type KafkaMetadataReader, verifySystem } from './system.ts'
 
 const SYSTEM = { id: 'system', title: 'System' }
@@ -41,7 +40,7 @@ export const VERIFY_STEPS = [
 export const buildVerifyRunbook = (
   metrics: MetricsReader | null,
   kafka: KafkaMetadataReader,
-  compareWithStore?: StoreComparer,
+  diagnose: VerifySetup['diagnose'],
   findMemberless?: MemberlessGroupFinder,
 ): Runbook<VerifyOptions> => ({
   id: VERIFY_RUNBOOK_ID,
@@ -64,7 +63,7 @@ export const buildVerifyRunbook = (
       measured.load = found
     }
 
-    const setup = { ...options, compareWithStore }
+    const setup = { ...options, diagnose }
     const judged = {
       system: verifySystem(setup, kafka, probeFailures),
       application: verifyApplications(setup, kafka, problems, probeFailures, findMemberless),

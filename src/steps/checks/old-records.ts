@@ -4,17 +4,18 @@
 import { groupBy } from '../../collections.ts'
 import { inspect, nothingUnless, type Step } from '../../engine/step.ts'
 import { isBrokerUp } from '../../judgement/brokers/status.ts'
-import {
-  type ClientFinding,
-  type ClientReport,
-  EMPTY_CLIENT_REPORT,
-} from '../../judgement/diagnosis/client-findings.ts'
+import { findStopRefusal } from '../../judgement/diagnosis/at-risk.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listAllBaselines } from '../../judgement/loss/measure.ts'
-import { describeTrimmedReplica, type TrimmedReplica } from '../../judgement/loss/removed-segments.ts'
+import {
+  describeTrimmedReplica,
+  type TrimmedBroker,
+  type TrimmedReplica,
+} from '../../judgement/loss/removed-segments.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { mapKnown } from '../../model/known.ts'
 import { buildLossFinding, type LostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
@@ -40,6 +41,11 @@ const listFollowers = (now: SurveyWith<'partitions'>, brokers: readonly number[]
       .map((broker) => ({ topic, partition, broker })),
   )
 
+const staysStopped = (now: Survey, broker: number): boolean => {
+  const node = findBrokerNode(now, broker)
+  return node?.uid.known === true && node.restartPolicy !== 'always'
+}
+
 /**
  * Says how to repair the replicas of one broker. A recovery moves them aside while the broker is stopped. Where the
  * platform starts it again at once, or kdr has no platform, only a reassignment makes it fetch them again.
@@ -53,8 +59,7 @@ const adviseRepair = (
   const text =
     `Repair ${joinTruncatedBy(trimmed, formatPartition, 3)} on broker ${broker} now. If Kafka elects that broker, ` +
     'as its leader balancing does within minutes, every replica deletes the old records that it lacks'
-  const restartPolicy = findBrokerNode(now, broker)?.restartPolicy ?? 'always'
-  if (restartPolicy !== 'always') return { text, command: kdr('recover', 'single-broker', '--broker', broker) }
+  if (staysStopped(now, broker)) return { text, command: kdr('recover', 'single-broker', '--broker', broker) }
 
   const rows = trimmed.flatMap((at) => now.partitions.value.find(at) ?? [])
   const assign = (isKept: (id: number) => boolean) =>
@@ -68,28 +73,21 @@ const adviseRepair = (
 }
 
 /**
- * For a diagnosis: reports the preferred replicas that lack old records and do not lead yet. It makes no request while
- * every preferred replica leads.
+ * Finds the brokers whose preferred replicas lack old records and do not lead yet, or returns null. It makes no request
+ * while every preferred replica leads.
  */
-export const reportTrimmedReplicas = async (reader: LogStartReader, now: Survey): Promise<ClientReport> => {
-  if (!hasFacts(now, 'partitions', 'brokers')) return EMPTY_CLIENT_REPORT
-  const found = await createLeaderStarts().findRunning(reader, now, listFollowers(now, []))
-  if (!found.known) return { findings: [], notSeen: [`whether a preferred replica lacks old records: ${found.why}`] }
-  const findings = Array.from(
-    groupBy(found.value, ({ broker }) => broker),
-    ([broker, trimmed]): ClientFinding => {
-      const { text, command } = adviseRepair(now, reader.platform.commands, broker, trimmed)
-      const lacking = joinTruncatedBy(trimmed, describeTrimmedReplica, 3)
-      return {
-        kind: 'trimmed-replica',
-        names: trimmed.map(formatPartition),
-        text: lacking,
-        advice: `${text}:`,
-        command,
-      }
-    },
-  )
-  return { findings, notSeen: [] }
+export const findTrimmedBrokers = async (reader: LogStartReader, now: Survey, starts = createLeaderStarts()) => {
+  if (!hasFacts(now, 'partitions', 'brokers')) return null
+  const found = await starts.findRunning(reader, now, listFollowers(now, []))
+  const toBroker = ([broker, replicas]: readonly [number, readonly TrimmedReplica[]]): TrimmedBroker => ({
+    broker,
+    replicas,
+    isRepairable:
+      staysStopped(now, broker) && replicas.some(({ hasTrace }) => hasTrace) && !findStopRefusal(now, broker),
+    repair: adviseRepair(now, reader.platform.commands, broker, replicas),
+  })
+  if (found.known && found.value.length === 0) return null
+  return mapKnown(found, (all) => [...groupBy(all, ({ broker }) => broker)].map(toBroker))
 }
 
 const summarize = ({ lost, trimmed }: OldRecordsCheck): string =>

@@ -5,14 +5,13 @@ import { appendLog } from '../../../src/adapters/simulated/lifecycle.ts'
 import { getDiagnosisExit, toDiagnosisJson } from '../../../src/cli/commands/diagnose/diagnose.ts'
 import { toDiagnosedState } from '../../../src/cli/commands/recover/loop.ts'
 import { sumBy } from '../../../src/collections.ts'
-import { judgeClients } from '../../../src/judgement/diagnosis/client-findings.ts'
 import { known, mapKnown, unknown } from '../../../src/model/known.ts'
 import { DIAGNOSIS_ASPECTS, type OpenTransaction, type Survey } from '../../../src/model/survey.ts'
+import { diagnoseAndAdvise } from '../../../src/operations/diagnose/advise.ts'
 import { buildDiagnosisView, type DiagnosisView } from '../../../src/operations/diagnose/view.ts'
+import type { World } from '../../../src/operations/world.ts'
 import type { KafkaReader } from '../../../src/ports/kafka.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { recoverUntilHealthy } from '../../../src/scenarios/recovery-loop.ts'
-import { readClientView } from '../../../src/survey/client-view.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { type Millis, minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -20,6 +19,7 @@ import { quorumRunbook } from '../../helpers/runbooks.ts'
 import { changeBroker, changeNode, UNKNOWN_VALUE, withDeadBroker } from '../../helpers/survey.ts'
 import { formatScreen } from '../diagnose-screen.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { openPorts } from '../operations.ts'
 import { recoverAlone } from '../recover-alone.ts'
 import { produceSampleRecords } from '../restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
@@ -60,30 +60,19 @@ interface DiagnoseOptions {
 }
 
 const diagnose = async (simulation: Simulation, options: DiagnoseOptions = {}): Promise<DiagnosisView> => {
-  const { ports, observe } = composeRun(simulation).deps
   const { kafka, changeSurvey = (survey) => survey, previous, mayWait = true } = options
-  const surveying = observe(DIAGNOSIS_ASPECTS, null, NO_ABORT).then(changeSurvey)
-  const diagnosing = surveying.then((survey) => diagnoseCluster(survey))
-  const clientView = await readClientView(
-    { ...ports, kafka: { ...ports.kafka, ...kafka } },
-    surveying,
-    {
-      timeout: seconds(8),
-      diagnosing,
-      mayWait,
-      isIgnored: (group) => group === 'ignored',
-      previous: previous?.clientView,
-    },
-    NO_ABORT,
-  )
-
-  const survey = await surveying
-  const diagnosis = await diagnosing
-  const clients = judgeClients(survey, diagnosis, clientView, { commands: ports.platform.commands, hasPlatform: true })
-  return {
-    ...buildDiagnosisView({ cluster: 'prod', hasPlatform: true }, survey, diagnosis, null, null, clients),
-    clientView,
+  const ports = openPorts(composeRun(simulation).deps)
+  const opened = await ports.openWorld('read')
+  const world: World = {
+    ...opened,
+    name: 'prod',
+    ports: { ...opened.ports, kafka: { ...opened.ports.kafka, ...kafka } },
+    observe: (...request) => opened.observe(...request).then(changeSurvey),
+    settings: { ...opened.settings, thresholds: { ignoreGroups: ['ignored'] } },
+    surveyTimeout: seconds(8),
+    ...(!mayWait && { timeout: seconds(3) }),
   }
+  return diagnoseAndAdvise({ world, previous: previous?.clientView, signal: NO_ABORT }, ports)
 }
 
 const summarize = ({ diagnosis, clients }: DiagnosisView) => [
@@ -402,6 +391,7 @@ describe('kdr recover without a scenario', () => {
   const recoverWithoutRun = (simulation: Simulation, options?: DiagnoseOptions) =>
     recoverUntilHealthy({
       diagnose: async () => toDiagnosedState(await diagnose(simulation, options)),
+      testWrites: async (state) => state,
       run: () => Promise.reject(new Error('no recovery repairs a client')),
       wait: () => Promise.reject(new Error('there is nothing to wait for')),
       now: () => simulation.clock.now(),

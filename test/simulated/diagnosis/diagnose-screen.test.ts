@@ -13,6 +13,7 @@ import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { openSimulation } from '../harness.ts'
 import { drawIncidentPlan, injectIncidents } from '../incidents.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
+import { trimPreferredReplica } from '../trimmed-replica.ts'
 import { JUDGED_WARNINGS, listTrueWarnings } from '../warning-facts.ts'
 
 const EVERY_NTH_PAIR = process.env['KDR_PAIRS'] === 'all' ? 1 : 20
@@ -160,6 +161,15 @@ describe('the screen of kdr diagnose', () => {
     }
     expect(found.join('\n')).toBe('')
   })
+
+  it.each(['never', 'always'] as const)(
+    'fits the terminal with a trimmed replica (restarts: %s)',
+    async (restartPolicy) => {
+      const simulation = open({ mode: 'kraft', restartPolicy })
+      await trimPreferredReplica(simulation)
+      expect(await checkScreen('a trimmed replica', simulation, 22)).toEqual([])
+    },
+  )
 
   it('has shown, in the earlier tests of this file, every warning whose truth the simulation can check', () => {
     expect(JUDGED_WARNINGS.filter((text) => !warned.has(text))).toEqual([])

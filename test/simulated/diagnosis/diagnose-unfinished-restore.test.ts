@@ -89,6 +89,7 @@ describe('a rebuild that was killed while it restored records', () => {
     const { cluster } = await killRebuild({ ...WITH_ACLS, registries: 1 })
     const result = await recoverUntilHealthy({
       diagnose: async () => toDiagnosedState(await readView(cluster)),
+      testWrites: () => Promise.reject(new Error('kdr has tested writes')),
       run: ({ scenario }) => Promise.reject(new Error(`kdr has started ${scenario}`)),
       wait: (duration) => cluster.clock.sleep(duration),
       now: () => cluster.clock.monotonic(),

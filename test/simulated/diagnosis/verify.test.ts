@@ -25,6 +25,7 @@ import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, findEffectsWithoutIntent, openSimulation } from '../harness.ts'
+import { diagnoseComposed } from '../operations.ts'
 import { exportManifestFile, openWithSchemas } from '../registry-setup.ts'
 import { produceSampleRecords } from '../restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
@@ -97,7 +98,7 @@ const verify = async (
   const { deps, events } = composeRun(simulation, { ports, observe, write: { ...simulation.write, ...write } })
   const result = await executeRun({
     ...deps,
-    scenario: buildVerifyRunbook(null, ports.kafka, undefined, findMemberless),
+    scenario: buildVerifyRunbook(null, ports.kafka, (survey) => diagnoseComposed(deps, { survey }), findMemberless),
     options: { ...OPTIONS, ...options },
   } as unknown as RunDeps<VerifyOptions>)
   const parts = events.flatMap((event) =>

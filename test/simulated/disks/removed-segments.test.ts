@@ -8,12 +8,14 @@ import type { SimPartition } from '../../../src/adapters/simulated/state.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { reportTrimmedReplicas } from '../../../src/steps/checks/old-records.ts'
+import { NO_TRIMMED_LEADER } from '../../../src/judgement/diagnosis/warnings.ts'
 import { GIB, hours, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { getDisasters } from '../disasters.ts'
+import { checkHealthClaims } from '../false-claims.ts'
 import { composeRealRun, findEffectsWithoutIntent, openSimulation } from '../harness.ts'
-import { takeSurvey } from '../hidden-facts/judge-diagnosis.ts'
+import { diagnoseComposed } from '../operations.ts'
 import { recoverAlone } from '../recover-alone.ts'
 import type { SimulationOptions } from '../simulation.ts'
 
@@ -176,7 +178,7 @@ describe.each(MODES)('a stopped broker without its oldest segments, with %s', (m
     await cluster.simulation.faults.inject('wipe-broker', { broker: 3 }, NO_ABORT)
     const partitions = [...cluster.state.partitions()].map(({ topic, index }) => `${topic.name}-${index}`)
     expect((await cluster.recover(...partitions)).end).toBe('healthy')
-    expect(cluster.readStarts()).toEqual([REMOVED, 0, 0])
+    expect(cluster.readStarts()).toEqual([0, 0, 0])
   })
 
   it('counts the loss of the only replica once, and not again at its next failure', async () => {
@@ -225,8 +227,9 @@ describe('a broker that its platform has restarted without its oldest segments',
     return cluster
   }
 
-  it('is not elected, and the advised command repairs it', async () => {
+  it('is not elected while its disk is unread, and the advised command repairs it', async () => {
     const cluster = await openTrimmed()
+    cluster.state.hooks.hidesDisk = (broker) => broker === 2
     expect(await recoverRestarted(cluster)).toMatchObject({ exit: 'ok' })
     expect([cluster.getPartition(0).leader, ...cluster.readStarts()]).toEqual([3, 0, REMOVED, 0])
     expect(cluster.findEnd()?.verdict?.followUps).toEqual([
@@ -236,6 +239,7 @@ describe('a broker that its platform has restarted without its oldest segments',
       },
     ])
 
+    cluster.state.hooks.hidesDisk = () => false
     expect(await cluster.restart(2)).toMatchObject({ exit: 'ok' })
     expect([cluster.getPartition(0).leader, ...cluster.readStarts()]).toEqual([2, 0, 0, 0])
   })
@@ -259,7 +263,7 @@ describe('a broker that its platform has restarted without its oldest segments',
   })
 
   it("has its loss counted if Kafka's own balancing elects it after the verification", async () => {
-    const cluster = await openTrimmed()
+    const cluster = await openTrimmed({ restartPolicy: 'always' })
     const result = await recoverRestarted(cluster, (event) => {
       if (event.type === 'step.started' && event.step === 'elect-preferred')
         electSimLeader(cluster.state, 'preferred', cluster.getPartition(0))
@@ -308,19 +312,62 @@ describe('ordinary differences of the log starts', () => {
   })
 })
 
-it('names a running trimmed replica in the diagnosis, or says that it could not check', async () => {
-  const cluster = openCluster({ mode: 'kraft' })
-  await cluster.kill(2)
-  cluster.trim(2)
-  await cluster.start(2)
-  const { ports } = cluster.simulation
-  const survey = await takeSurvey(cluster.simulation)
-  expect(await reportTrimmedReplicas(ports, survey)).toMatchObject({ findings: [{ names: ['pay-0'] }], notSeen: [] })
+describe('the diagnosis of a running trimmed replica', () => {
+  const LACK = 'broker 2 lacks the oldest 90 records of pay-0'
+  const openRunning = async (options: Partial<SimulationOptions> = {}, configs = {}) => {
+    const cluster = openCluster({ mode: 'kraft', ...options }, configs)
+    const down = cluster.kill(2)
+    cluster.trim(2)
+    await down
+    if (options.restartPolicy !== 'always') await cluster.start(2)
+    await cluster.clock.sleep(seconds(30))
+    return cluster
+  }
 
-  const fail = () => Promise.reject(new Error('no answer'))
-  const kafka = new Proxy(ports.kafka, { get: () => fail })
-  expect(await reportTrimmedReplicas({ ...ports, kafka }, survey)).toEqual({
-    findings: [],
-    notSeen: [expect.stringContaining('lacks old records')],
+  it.each(MODES)('is at-risk for every command, and kdr recover repairs it, with %s', async (mode) => {
+    const cluster = await openRunning({ mode })
+    expect(await readDiagnosisView(cluster.simulation)).toMatchObject({
+      diagnosis: { verdict: 'at-risk', because: expect.stringContaining(LACK) },
+      action: { scenario: 'single-broker', broker: 2 },
+      doNot: expect.arrayContaining([NO_TRIMMED_LEADER.text]),
+    })
+    expect(await checkHealthClaims(cluster.simulation)).toEqual([])
+    await expectWhole(cluster)
+    expect([cluster.listChanged('move-aside'), cluster.getPartition(0).leader]).toEqual([['kafka2'], 2])
+  })
+
+  it.each([
+    ['the disk cannot be read', {}, {}, 'kdr recover single-broker --broker 2'],
+    ['the platform restarts the broker', { restartPolicy: 'always' }, {}, 'kafka-reassign-partitions'],
+    ['a guard refuses the stop', {}, { 'min.insync.replicas': '3' }, 'kdr recover single-broker --broker 2'],
+  ] as const)('only prints the repair if %s', async (why, options, configs, command) => {
+    const cluster = await openRunning(options, configs)
+    cluster.state.hooks.hidesDisk = () => why === 'the disk cannot be read'
+    const { end, attempts, state } = await cluster.recover()
+    expect([end, attempts]).toEqual(['by-hand', []])
+    expect((await formatScreen(state.view)).join('\n')).toContain(command)
+  })
+
+  it('stops no broker if the leader has deleted the records since the diagnosis', async () => {
+    const cluster = await openRunning()
+    const { exit } = await recoverAlone(cluster.simulation, {}, async () => {
+      for (const id of [1, 3]) cluster.state.getLog(id, cluster.getPartition(0)).startAt(REMOVED, cluster.state.now)
+    })
+    expect([exit, cluster.listChanged('stop')]).toEqual(['ok', []])
+  })
+
+  it('is not hidden by another risk', async () => {
+    const { simulation, state } = await openRunning({ mode: 'zookeeper' })
+    createSimTopic(state, { name: 'alone', assignments: [[1]], configs: { 'min.insync.replicas': '2' } })
+    const { diagnosis, doNot } = await readDiagnosisView(simulation)
+    expect(diagnosis.because).toMatch(new RegExp(`alone has fewer replicas.*${LACK}.*--broker 2`))
+    expect(doNot[0]).toBe(NO_TRIMMED_LEADER.text)
+  })
+
+  it('says that kdr could not check', async () => {
+    const deps = composeRealRun((await openRunning()).simulation)
+    const kafka = { ...deps.ports.kafka, offsets: () => Promise.reject(new Error('no answer')) }
+    const { diagnosis } = await diagnoseComposed({ ...deps, ports: { ...deps.ports, kafka } })
+    expect(diagnosis).toMatchObject({ recovery: null, notSeen: [expect.stringContaining('lacks old records')] })
   })
 })

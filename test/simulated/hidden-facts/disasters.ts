@@ -18,6 +18,7 @@ import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complet
 import { numbered, Shop } from '../data-recovery-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { drawIncidentPlan, FOLDER_INCIDENTS, injectIncidents, LOSS_INCIDENTS, OUTAGE_INCIDENTS } from '../incidents.ts'
+import { diagnoseComposed } from '../operations.ts'
 import { SimOperators } from '../operators.ts'
 import { SimPair } from '../pair.ts'
 import { openWithSchemas } from '../registry-setup.ts'
@@ -102,7 +103,10 @@ const verifyAfter = (fault: Fault): Disaster =>
       baseline: null,
       load: null,
     }
-    return { ...deps, ...forbidUnaskedFacts(buildVerifyRunbook(null, deps.ports.kafka), deps.observe), options }
+    const runbook = buildVerifyRunbook(null, deps.ports.kafka, (survey) =>
+      diagnoseComposed(deps, { survey, skipsClients: true }),
+    )
+    return { ...deps, ...forbidUnaskedFacts(runbook, deps.observe), options }
   })
 
 const fromStore = (name: string, found: Partial<StoreEvidence>): Disaster => ({

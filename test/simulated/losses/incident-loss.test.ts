@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { Invocation } from '../../../src/cli/invocation.ts'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
-import { endIncident, readIncidentSources } from '../../../src/cli/run/incident.ts'
+import { endIncident, readHealthyAt } from '../../../src/cli/run/incident.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { findIncidentRuns } from '../../../src/engine/incident.ts'
 import type { Approver } from '../../../src/engine/interaction.ts'
@@ -196,7 +196,11 @@ describe.each(['zookeeper', 'kraft'] as const)(
       const invocation = { env: { XDG_STATE_HOME: home }, terminal } as unknown as Invocation
       const target = await ports.platform.identity(NO_ABORT)
       const countOpenRuns = async (later = 0) =>
-        findIncidentRuns(await readIncidentSources(invocation.env, store, target), target, clock.now() + later).length
+        findIncidentRuns(
+          { runs: store, healthyAt: await readHealthyAt(invocation.env, target) },
+          target,
+          clock.now() + later,
+        ).length
       const diagnose = async () => {
         const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
         return endIncident(invocation, store, survey, diagnoseCluster(survey))

@@ -23,10 +23,9 @@ import {
   withStateSaving,
 } from '../../../scenarios/loss-baseline.ts'
 import { glanceAtPair } from '../../../survey/mirror/pair-state.ts'
-import { type Instant, parseInstant } from '../../../units.ts'
+import { formatUtcTime, type Instant, parseInstant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
-import { formatUtcTime } from '../../output/text.ts'
 import { chooseBackupStore, findBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { withPairOfCluster } from '../../wiring/pair.ts'

@@ -12,9 +12,9 @@ import { describeMissing, describeUncompared } from '../../../model/inventory/de
 import { formatPartition } from '../../../model/partitions.ts'
 import { nameBaselineKind } from '../../../model/saved-survey.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
-import { formatInstant, plural } from '../../../units.ts'
+import { formatInstant, formatUtcTime, plural } from '../../../units.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatLabelledValues, formatThousands, formatUtcTime, type TextStyle, wrapText } from '../../output/text.ts'
+import { formatLabelledValues, formatThousands, type TextStyle, wrapText } from '../../output/text.ts'
 import type { BaselineComparison } from './comparison.ts'
 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })

@@ -10,15 +10,8 @@ import type { RestoreReport } from '../../../backup/restore/options.ts'
 import type { Spelt } from '../../../model/advice.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import type { DeploymentSummary } from '../../../model/rebuild.ts'
-import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
-import {
-  formatLabelledValues,
-  formatTable,
-  formatThousands,
-  formatUtcTime,
-  wrapListItem,
-  wrapText,
-} from '../../output/text.ts'
+import { days, formatBytes, formatUtcTime, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
+import { formatLabelledValues, formatTable, formatThousands, wrapListItem, wrapText } from '../../output/text.ts'
 
 /** A row of a listing: kdr's own backups and those of the old script. */
 export interface BackupListRow {

@@ -23,14 +23,13 @@ import { compact, groupBy, omitUndefined, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError, onKdrError, usageError } from '../../../errors.ts'
 import { type DeploymentSummary, summarizeDeployment } from '../../../model/rebuild.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
-import { days, formatBytes, type Instant, plural } from '../../../units.ts'
+import { days, formatBytes, formatUtcTime, type Instant, plural } from '../../../units.ts'
 import { STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import {
   formatLabelledValues,
   formatTable,
   formatThousands,
-  formatUtcTime,
   joinWithLimit,
   printLines,
   wrapText,

@@ -31,13 +31,14 @@ import {
 import { advise, kdr, type Spelt, spellCommands } from '../../../model/advice.ts'
 import { type Known, known, unknown, valueOrSafeChoice } from '../../../model/known.ts'
 import { isRunOfScenario } from '../../../model/run-id.ts'
-import { STANDARD_ASPECTS } from '../../../model/survey.ts'
-import { compareWithStore } from '../../../operations/diagnose/evidence.ts'
+import { DIAGNOSIS_ASPECTS } from '../../../model/survey.ts'
+import { markAbandonedMove } from '../../../operations/diagnose/abandoned-move.ts'
+import { diagnose } from '../../../operations/diagnose/diagnose.ts'
+import { surveyForDiagnosis } from '../../../operations/diagnose/evidence.ts'
 import { readRestoreRecords } from '../../../operations/restore/records.ts'
 import type { World } from '../../../operations/world.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { hasRunRecovered, readRunSummary } from '../../../report/history.ts'
-import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
 import { readGroupProgress } from '../../../survey/contents.ts'
 import { readPairFacts } from '../../../survey/mirror/pair-state.ts'
@@ -46,7 +47,7 @@ import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
-import { markAbandonedMove } from '../../../operations/diagnose/abandoned-move.ts'
+import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { checkRebuildLogin } from '../../run/rebuild-login.ts'
 import {
   chooseBackupStore,
@@ -249,16 +250,14 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
   const { ports, settings } = world
   const readWithTimeout = <T>(by: string, work: (deadline: AbortSignal) => Promise<T>) =>
     readOrUnknown(signal, by, () => work(ports.clock.deadline(world.surveyTimeout, signal)))
-  const survey = await world.observe(
-    [...STANDARD_ASPECTS, 'throttles', 'lagging', 'stalls', 'all-signals', 'restore-signs'],
-    null,
-    signal,
-  )
+  const survey = await surveyForDiagnosis(world, signal, [...DIAGNOSIS_ASPECTS, 'throttles'])
+  const diagnosisPorts = openDiagnosisPorts(invocation)
 
   const brokerIds = survey.brokers.known ? survey.brokers.value.map(({ id }) => String(id)) : []
   const { precautions } = ports.platform
   const { servers } = ports.kafka
-  const [platformPrecautions, configs, serverFacts, backups, drills, pair, rebuildLogin] = await Promise.all([
+  const [found, ofPlatform, configs, serverFacts, backups, drills, pair, rebuildLogin] = await Promise.all([
+    diagnose({ world, survey, signal, skipsClients: true, needsStore: true }, diagnosisPorts),
     precautions === undefined ? null : readWithTimeout('platform', precautions),
     readWithTimeout('DescribeConfigs', (deadline) =>
       ports.kafka.configs('broker', brokerIds, READINESS_BROKER_CONFIGS, deadline),
@@ -268,7 +267,7 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
     readDrillFacts(invocation),
     readOrUnknown(signal, 'configuration', () =>
       withPairOfCluster(invocation, world.name, async (opened) =>
-        markAbandonedMove(invocation, await readPairFacts(opened, world.surveyTimeout, signal)),
+        markAbandonedMove(diagnosisPorts, await readPairFacts(opened, world.surveyTimeout, signal)),
       ),
     ),
     // Skip the check of `rebuildLogin` for metrics, which often run on machines that lack its secrets.
@@ -277,9 +276,10 @@ const gatherReadinessFacts = async (invocation: ReadinessInvocation, world: Worl
 
   return {
     survey,
-    diagnosis: diagnoseCluster(survey),
+    diagnosis: found.diagnosis,
+    store: found.store,
     commands: ports.platform.commands,
-    precautions: platformPrecautions,
+    precautions: ofPlatform,
     // If the request has failed as a whole, each broker's settings are unknown for that reason.
     settings: configs.known ? configs.value : new Map(brokerIds.map((id) => [id, configs])),
     servers: serverFacts,
@@ -404,8 +404,7 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
       const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
-      const stored = facts.backups.known ? await compareWithStore(invocation, world, facts.survey, signal) : null
-      const isResetOpen = stored?.topics.known ? stored.topics.value.reset !== null : undefined
+      const isResetOpen = facts.store?.topics.known ? facts.store.topics.value.reset !== null : undefined
       const lines = formatPrometheusText(
         buildReadinessMetrics({ cluster, facts, judged: results, groups, isResetOpen }),
       )

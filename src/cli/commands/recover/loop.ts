@@ -16,6 +16,7 @@ import { formatLostRecords, isLossFound } from '../../../model/loss.ts'
 import { listRecoveryArguments } from '../../../model/recovery.ts'
 import { nameNextCommand } from '../../../model/survey.ts'
 import { hasFailedWrite, type WriteTest } from '../../../model/write-test.ts'
+import { diagnoseAndAdvise } from '../../../operations/diagnose/advise.ts'
 import type { DiagnosisView } from '../../../operations/diagnose/view.ts'
 import type { OperationPorts } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
@@ -37,12 +38,13 @@ import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } f
 import { openBusyLine } from '../../output/progress.ts'
 import { getQuotedErrors } from '../../output/quoted-errors.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle } from '../../output/text.ts'
+import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { openOperationPorts } from '../../run/ports.ts'
 import { pickStartFlags, validateScenarioFlags } from '../../run/scenario.ts'
-import { openRunHistory, watchRunHistory } from '../../run/team-history.ts'
+import { watchRunHistory } from '../../run/team-history.ts'
 import { openVerifySession } from '../../run/verify-session.ts'
 import { withWorld } from '../../wiring/world.ts'
-import { diagnoseOnce, endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
+import { endDiagnosedIncident, toDiagnosisJson } from '../diagnose/diagnose.ts'
 import { formatDiagnosis, formatVerdict } from '../diagnose/screen.ts'
 import { readRecoveryChoices, recoverOrExplain } from './run-scenario.ts'
 import type { spec } from './spec.ts'
@@ -101,11 +103,13 @@ const diagnose = async ({ invocation, style }: LoopSession, writeTest?: WriteTes
   const view = await withWorld(invocation, 'read', (world) => {
     const busy = openBusyLine(invocation.terminal, style)
     busy.update(`diagnosing ${world.name}`)
-    const observe: typeof world.observe = async (...request) => ({
-      ...(await world.observe(...request)),
-      ...omitUndefined({ writeTest }),
-    })
-    return diagnoseOnce({ ...world, observe }, invocation, runs, invocation.interruption.signal).finally(busy.close)
+    const request = {
+      world,
+      writeTest,
+      signal: invocation.interruption.signal,
+      selection: invocation.terminal.selection,
+    }
+    return diagnoseAndAdvise(request, openDiagnosisPorts(invocation, runs)).finally(busy.close)
   }).finally(runs.close)
   return toDiagnosedState(view)
 }
@@ -113,10 +117,10 @@ const diagnose = async ({ invocation, style }: LoopSession, writeTest?: WriteTes
 /** Tests writes. It diagnoses again if the result settles a doubt, or if the servers may have logged a failure. */
 const testClusterWrites = async (session: LoopSession, state: ViewedState): Promise<ViewedState> => {
   const { invocation, ports, style } = session
-  const writeTest = await verifyWrites(
-    { survey: state.survey, readRuns: () => openRunHistory(invocation, { quick: true }) },
-    { ...ports, openSession: async (world) => openVerifySession(invocation, world, style) },
-  ).catch((error: unknown): WriteTest => {
+  const writeTest = await verifyWrites(state.survey, {
+    ...ports,
+    openSession: async (world) => openVerifySession(invocation, world, style),
+  }).catch((error: unknown): WriteTest => {
     // kdr writes only to a cluster that the operator has named, and only with a journal.
     if (!(error instanceof KdrError && (error.exit === 'usage' || error.code === 'run-store-unwritable'))) throw error
     return { kafka: { result: 'not-tested', detail: error.message }, registry: null }

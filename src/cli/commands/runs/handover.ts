@@ -8,8 +8,9 @@ import { formatKdrCommand, kdr, spellCommands } from '../../../model/advice.ts'
 import { formatLeftChange } from '../../../model/left-changes.ts'
 import { isSameCluster } from '../../../model/node.ts'
 import { isPairRunKind } from '../../../model/pair/pair.ts'
-import { nameNextCommand, nameVerdict, needsServerRepair, STANDARD_ASPECTS } from '../../../model/survey.ts'
-import { diagnoseWithStore } from '../../../operations/diagnose/evidence.ts'
+import { DIAGNOSIS_ASPECTS, nameNextCommand, nameVerdict, needsServerRepair } from '../../../model/survey.ts'
+import { diagnose } from '../../../operations/diagnose/diagnose.ts'
+import { surveyForDiagnosis } from '../../../operations/diagnose/evidence.ts'
 import { findLeftChanges, listUncheckedChanges } from '../../../operations/diagnose/left-changes.ts'
 import { needsRunningServers, withAbandonedRestore } from '../../../operations/waiting-restore.ts'
 import type { World } from '../../../operations/world.ts'
@@ -23,6 +24,7 @@ import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, fitTexts, loadTextStyle } from '../../output/text.ts'
+import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
 import { adoptClusterOfRun, openRunHistory, type RunHistory, withClusterOfSummary } from '../../run/team-history.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
 import { selectPair } from '../../wiring/pair.ts'
@@ -35,7 +37,6 @@ export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr runs hand
  * answer.
  */
 const SURVEY_TIMEOUT_MS = seconds(20)
-const ASPECTS = [...STANDARD_ASPECTS, 'quick-schemas', 'restore-signs', 'declarations'] as const
 
 interface HandoverClusterState {
   /** The current diagnosis. In both fields, a string is the reason why kdr could not read the value. */
@@ -91,23 +92,20 @@ const readClusterState = async (
     const ofCluster = target === undefined ? ofRun : withClusterName(ofRun, target)
 
     return await withWorld(ofCluster, 'read', async (world) => {
-      const survey = await world.observe(
-        ASPECTS,
-        null,
-        world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
-      )
+      const [ports, { signal }] = [openDiagnosisPorts(ofCluster), invocation.interruption]
+      const survey = await surveyForDiagnosis(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, signal))
       if (!isSameCluster(survey.target, started.identity))
         return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
 
-      const diagnosis = await diagnoseWithStore(ofCluster, world, survey, invocation.interruption.signal)
+      const { diagnosis } = await diagnose({ world, survey, signal, skipsClients: true }, ports)
       const { verdict, because, next, instead, doNot } = withAbandonedRestore(diagnosis, history.store, survey)
       const comesFirst = needsRunningServers(summary) && needsServerRepair(diagnosis)
-      const left = await findLeftChanges(ofCluster, world, {
+      const left = await findLeftChanges(ports, world, {
         store: history.store,
         survey,
-        fresh: ASPECTS,
+        fresh: DIAGNOSIS_ASPECTS,
         timeout: world.surveyTimeout,
-        signal: invocation.interruption.signal,
+        signal,
       })
       // JSON keeps the stable name of the failure, such as `zookeeper`. The screen uses the word that fits this
       // cluster.

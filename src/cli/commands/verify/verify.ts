@@ -15,7 +15,6 @@ import type { TargetIdentity } from '../../../model/node.ts'
 import { onOpenWorld } from '../../../operations/ports.ts'
 import { type VerifyRequest, verify } from '../../../operations/verify.ts'
 import type { World } from '../../../operations/world.ts'
-import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
 import type { VerifyOptions, VerifyPartReport } from '../../../scenarios/verify/report.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
@@ -29,7 +28,6 @@ import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { endIncident } from '../../run/incident.ts'
 import { openOperationPorts } from '../../run/ports.ts'
 import { readSchemasFlag } from '../../run/schemas-file.ts'
-import { openRunHistory } from '../../run/team-history.ts'
 import { openVerifySession } from '../../run/verify-session.ts'
 import { openClusterMetrics, withWorld } from '../../wiring/world.ts'
 import {
@@ -208,7 +206,6 @@ const createVerifier = async (
     baseline,
     load: shouldSendLoad(invocation, parts, baseline !== null) ? DEFAULT_LOAD_TEST_LIMITS : null,
     metrics,
-    readRuns: () => openRunHistory(invocation, { quick: true }),
   }
   const { saveBaseline, junit: junitFile } = invocation.options
   // Write the JUnit file now, so that a wrong path is reported before the verification begins.
@@ -219,7 +216,7 @@ const createVerifier = async (
     const {
       result,
       parts: reports,
-      compared,
+      findings,
     } = await verify(request, {
       ...onOpenWorld(ports, world),
       // The signal stops the verification, though never in the middle of a change.
@@ -241,10 +238,8 @@ const createVerifier = async (
     if (junitFile !== undefined)
       writeJunit(junitFile, terminal.redact(toVerificationJunit(spellCommands(reports, terminal.selection))))
     // A cluster that has passed may end the incident which earlier recoveries have left open.
-    if (exit === 'ok' && compared !== null) {
-      const { survey, store } = compared
-      await endIncident(invocation, ports.localState.store, survey, diagnoseCluster(survey, { store }))
-    }
+    if (exit === 'ok' && findings)
+      await endIncident(invocation, ports.localState.store, findings.survey, findings.diagnosis)
     if (saveBaseline) printWrapped(terminal, saveBaselineIfHealthy(env, target, baseline, reports))
 
     const next = (result.survey && explainUnreachable(result.survey))?.advice ?? kdr('diagnose')

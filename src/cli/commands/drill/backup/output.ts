@@ -3,10 +3,10 @@
 import { compact } from '../../../../collections.ts'
 import type { BackupDrillReport } from '../../../../drill/backup/report.ts'
 import type { EventSink } from '../../../../engine/events.ts'
-import { formatBytes, plural } from '../../../../units.ts'
+import { formatBytes, formatUtcTime, plural } from '../../../../units.ts'
 import { openStatusLine } from '../../../output/progress.ts'
 import { createLogRenderer, createNdjsonRenderer, type RunRenderer } from '../../../output/renderers.ts'
-import { formatThousands, formatUtcTime, type TextStyle, wrapText } from '../../../output/text.ts'
+import { formatThousands, type TextStyle, wrapText } from '../../../output/text.ts'
 import type { Terminal } from '../../../terminal.ts'
 import { formatDrillResult } from '../cluster.ts'
 

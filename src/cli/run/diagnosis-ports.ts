@@ -1,0 +1,33 @@
+// Implements the ports of a diagnosis for one command line.
+
+import { resolveConfiguredStore } from '../../config/backup.ts'
+import type { DiagnosisPorts } from '../../operations/ports.ts'
+import type { Invocation } from '../invocation.ts'
+import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
+import { loadCommandConfig, withClusterName } from '../wiring/cluster-names.ts'
+import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
+import { openLocalState } from '../wiring/world.ts'
+import { openRunHistory, type RunHistoryWatch } from './team-history.ts'
+
+/** With `runs`, the shared runs of the selected cluster are read by processes that have already started. */
+export const openDiagnosisPorts = (invocation: Invocation, runs?: RunHistoryWatch): DiagnosisPorts => ({
+  stores: {
+    isNamed: invocation.options.store !== undefined,
+    choose: (backup) => toStoreAccess(chooseBackupStore(invocation, backup)),
+    at: (where) => toStoreAccess(chooseStoreByLocation(invocation, where)),
+  },
+  isStoreShared: (cluster, where) => {
+    const config = loadCommandConfig(invocation)
+    return Object.keys(config.settings.clusters ?? {}).some(
+      (name) => name !== cluster && resolveConfiguredStore(config, name, process.cwd()) === where,
+    )
+  },
+  findPair: (cluster) => findPairOfCluster(invocation, cluster),
+  openPair: async (name, access) => openPair(invocation, await selectPair(invocation, name), access),
+  openLocalState: () => openLocalState(invocation.env),
+  readRuns: (cluster) =>
+    runs && !cluster
+      ? runs.read()
+      : openRunHistory(cluster ? withClusterName(invocation, cluster) : invocation, { quick: true }),
+  readHealthyAt: async (target) => (await import('./incident.ts')).readHealthyAt(invocation.env, target),
+})

@@ -1,0 +1,88 @@
+// Adds to a diagnosis what changes its advice, but never its verdict: the open run, the mirror, and what earlier runs
+// have left changed.
+import { advise, formatKdrCommand, spellCommands } from '../../model/advice.ts'
+import type { PairSettings } from '../../model/pair/pair.ts'
+import { listRecoveryArguments, NO_RECOVERY } from '../../model/recovery.ts'
+import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice } from '../../model/survey.ts'
+import { raceAbort } from '../../ports/async.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { DiagnosisPorts } from '../ports.ts'
+import { type DiagnosisRequest, diagnose } from './diagnose.ts'
+import { buildDiagnosisView, type DiagnosisView } from './view.ts'
+
+/**
+ * The timeout for reading the cluster's lock. It is short, so that a platform that does not answer causes no further
+ * delay.
+ */
+const LOCK_TIMEOUT_MS: Millis = seconds(1)
+/** kdr spends this time only if a run has left a change that the survey does not show. */
+const LEFT_CHANGES_TIMEOUT_MS: Millis = seconds(3)
+
+/** Replaces an advised `kdr recover`, which kdr would refuse, by `kdr show` with the same arguments. */
+const toManualAdvice = <T extends DiagnosisAdvice>(advice: T): T => {
+  if (advice.recovery === null) return advice
+  const show = formatKdrCommand(['show', ...listRecoveryArguments({ ...advice.recovery, ifNeeded: false })])
+  return {
+    ...advice,
+    ...NO_RECOVERY,
+    instead: advice.instead ?? advise`kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
+  }
+}
+
+/** Without a platform, kdr cannot start or stop nodes, so the advice becomes a recovery by hand. */
+export const withManualRecovery = (diagnosis: Diagnosis): Diagnosis => ({
+  ...toManualAdvice(diagnosis),
+  incidents: diagnosis.incidents.map(toManualAdvice),
+})
+
+export const diagnoseAndAdvise = async (
+  { selection, ...request }: DiagnosisRequest & Pick<DiagnosisView, 'selection'>,
+  ports: DiagnosisPorts,
+): Promise<DiagnosisView> => {
+  const { world, signal } = request
+  const startMirror = async (pair: PairSettings | null) =>
+    pair && (await import('./mirror.ts')).startMirrorDiagnosis(ports, world, pair, signal)
+  const [found, history, { findOpenRun, adviseWithRun }, { findLeftChanges }, judgeMirror] = await Promise.all([
+    diagnose(request, ports),
+    ports.readRuns(),
+    import('./open-run.ts'),
+    import('./left-changes.ts'),
+    ports.findPair(world.name).then(startMirror),
+  ])
+
+  const { survey, diagnosis: ofServers, clients, clientView } = found
+  const { clock } = world.ports
+  const lock = await raceAbort(
+    history.inspectLock(world.lock, survey.target),
+    clock.deadline(LOCK_TIMEOUT_MS, signal),
+  ).catch(() => 'unreadable' as const)
+  signal.throwIfAborted()
+
+  const unreadRuns = history.views.flatMap(({ problem }) =>
+    problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
+  )
+  const { withAbandonedRestore } = await import('../waiting-restore.ts')
+  const withUnreadRuns = {
+    ...withAbandonedRestore(ofServers, history.store, survey),
+    notSeen: [...ofServers.notSeen, ...unreadRuns],
+  }
+  const hasPlatform = world.settings.platform.kind !== 'none'
+  const diagnosis = hasPlatform ? withUnreadRuns : withManualRecovery(withUnreadRuns)
+
+  const run = findOpenRun(history.store, lock, survey, clock.now(), diagnosis.unfinishedRestore !== undefined)
+  const naming = { cluster: world.name, hasPlatform, selection }
+  const [mirror = null, left] = await Promise.all([
+    judgeMirror?.(survey, diagnosis),
+    findLeftChanges(ports, world, {
+      store: history.store,
+      survey,
+      fresh: DIAGNOSIS_ASPECTS,
+      timeout: world.timeout ?? LEFT_CHANGES_TIMEOUT_MS,
+      signal,
+      workingRun: run?.state === 'running' ? run.id : undefined,
+    }),
+  ])
+  const runAdvice = run && adviseWithRun(diagnosis, run, clock.now())
+  const view = buildDiagnosisView(naming, survey, diagnosis, runAdvice, mirror, clients)
+  return { ...view, left: spellCommands(left, selection), clientView, runs: history.store, unreadRuns }
+}

@@ -1,0 +1,86 @@
+// The operation `diagnose`: judges the servers, their data and their clients. Every command gets its verdict here, so
+// that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
+import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
+import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
+import type { ClientView } from '../../model/client-view.ts'
+import { hasFacts } from '../../model/facts.ts'
+import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../model/group-progress.ts'
+import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import type { WriteTest } from '../../model/write-test.ts'
+import { type ClusterFindings, diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { findTrimmedBrokers } from '../../steps/checks/old-records.ts'
+import { readClientView } from '../../survey/client-view.ts'
+import { type Millis, seconds } from '../../units.ts'
+import type { DiagnosisPorts } from '../ports.ts'
+import type { World } from '../world.ts'
+import { compareWithStore, surveyForDiagnosis } from './evidence.ts'
+
+export interface DiagnosisRequest {
+  readonly world: World
+  readonly signal: AbortSignal
+  /** The survey to judge, if the caller has one. */
+  readonly survey?: Survey
+  readonly writeTest?: WriteTest | undefined
+  /** Set if the caller must not wait for a sample of the clients. */
+  readonly skipsClients?: boolean
+  /** Set if the caller reports on the store, and so waits for it even during an outage. */
+  readonly needsStore?: boolean
+  /** What the last diagnosis of `--watch` has read about clients. */
+  readonly previous?: ClientView | undefined
+}
+
+/** The wait for the store if the registry is down. A restart without its schemas lets new ones take their ids. */
+const BRIEF_STORE_TIMEOUT_MS = seconds(2)
+
+/** The store is not read while brokers or the quorum need a repair, so it cannot delay that. */
+const readStore = (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Survey, first: Diagnosis) => {
+  const { verdict, recovery, brokers } = first
+  const compare = (timeout?: Millis) => compareWithStore(ports, request.world, survey, request.signal, timeout)
+  if (request.needsStore) return compare()
+  const needsKafkaRepair = isKafkaFailing(first) || (recovery !== null && recovery.scenario !== 'schema-registry')
+  const isKafkaUnseen = verdict === 'unknown' && (brokers.length > 0 || !hasFacts(survey, 'clusterId', 'partitions'))
+  if (needsKafkaRepair || isKafkaUnseen) return null
+  const mayNeedRepair = recovery !== null || verdict === 'unknown' || brokers.length > 0
+  return compare(mayNeedRepair ? BRIEF_STORE_TIMEOUT_MS : undefined)
+}
+
+const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Survey) => {
+  const { world } = request
+  const first = diagnoseCluster(survey)
+  const [store, trimmed] = await Promise.all([
+    readStore(request, ports, survey, first),
+    isKafkaFailing(first) ? null : findTrimmedBrokers({ ...world.ports, readTimeout: world.surveyTimeout }, survey),
+  ])
+  const judged = store === null && trimmed === null ? first : diagnoseCluster(survey, { store, trimmed })
+  const problem = world.ports.platform.listener?.current()?.problem
+  // The platform, such as Strimzi, may supply the Kafka listener and the login. If kdr certainly cannot connect with
+  // them (exit `usage`), report that as the cause, instead of whichever fact the diagnosis missed first.
+  const diagnosis: Diagnosis =
+    judged.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known
+      ? { ...judged, brokers: [], because: problem.message, instead: problem.hint ?? judged.instead }
+      : judged
+  return { survey, store, trimmed, diagnosis }
+}
+
+/** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */
+const observeClients = (request: DiagnosisRequest, surveying: Promise<Survey>, diagnosing: Promise<Diagnosis>) => {
+  const { world, previous, signal } = request
+  const { ports, settings, surveyTimeout, timeout } = world
+  const ignored = (settings.thresholds.ignoreGroups ?? DEFAULT_IGNORED_GROUPS).map(topicGlobToRegExp)
+  const isIgnored = (group: string) => ignored.some((pattern) => pattern.test(group))
+  // A second sample of a group takes `OUTSIDE_LOG_WINDOW_MS`. Skip it if the operator's --timeout is not longer.
+  const mayWait = timeout === undefined || timeout > OUTSIDE_LOG_WINDOW_MS
+  return readClientView(ports, surveying, { timeout: surveyTimeout, diagnosing, mayWait, isIgnored, previous }, signal)
+}
+
+export const diagnose = async (request: DiagnosisRequest, ports: DiagnosisPorts): Promise<ClusterFindings> => {
+  const { world, signal, writeTest } = request
+  const surveying = Promise.resolve(request.survey ?? surveyForDiagnosis(world, signal))
+  const judging = surveying.then((now) => diagnoseServers(request, ports, writeTest ? { ...now, writeTest } : now))
+  if (request.skipsClients) return { ...(await judging), clients: EMPTY_CLIENT_REPORT }
+
+  const diagnosing = judging.then(({ diagnosis }) => diagnosis)
+  const [servers, clientView] = await Promise.all([judging, observeClients(request, surveying, diagnosing)])
+  const platform = { commands: world.ports.platform.commands, hasPlatform: world.settings.platform.kind !== 'none' }
+  return { ...servers, clientView, clients: judgeClients(servers.survey, servers.diagnosis, clientView, platform) }
+}

@@ -186,9 +186,19 @@ export class LossLedger {
 export const readLossSoFar = (runs: readonly IncidentRun[]): Loss =>
   decideLoss({ findings: new LossLedger(runs).findings, isComplete: false })
 
-/** Sums up by topic the records that recoveries since this time have found missing from the cluster's logs. */
-export const countLostByTopic = (runs: RunStore, name: string, since: Instant): ReadonlyMap<string, number> => {
-  const later = readRecoveries(runs, ({ cluster }) => cluster === name).filter((run) => getLastActivity(run) > since)
+/** The recoveries that were active after `since`, and that began between the two other times. */
+interface RecoveryPeriod {
+  readonly since: Instant
+  readonly begunAfter: Instant
+  readonly begunBefore: Instant
+}
+
+/** Sums up by topic the records that these recoveries have found missing from the cluster's logs. */
+export const countLostByTopic = (runs: RunStore, name: string, period: RecoveryPeriod): ReadonlyMap<string, number> => {
+  const later = readRecoveries(runs, ({ cluster }) => cluster === name).filter((run) => {
+    const began = parseInstant(run.lines[0]?.at ?? '')
+    return getLastActivity(run) > period.since && began > period.begunAfter && began < period.begunBefore
+  })
   const findings = later.flatMap((run) => new LossLedger([run]).findings)
   const lost = mergeLostRecords(
     findings.flatMap(({ witness, partitions }) => (witness === 'backup' ? [] : [partitions])),

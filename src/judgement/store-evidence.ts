@@ -11,8 +11,16 @@ import { plural } from '../units.ts'
 import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
 import { describeUndecodableTopics } from './schema-ids.ts'
 
-/** A reset: the cluster has a new id, none of its earlier topics has kept its id, or most of them have shrunk. */
-export interface ClusterReset {
+/** Both sides of a loss. A number is null if kdr could not count it. */
+interface LossCounts {
+  /** The most records that only the backup has. */
+  readonly records: number | null
+  /** About how many records clients have written since that backup. */
+  readonly newRecords: number | null
+}
+
+/** A reset: the cluster has a new id, no earlier topic has kept its id, or most topics have lost most records. */
+export interface ClusterReset extends LossCounts {
   /** The last state before the reset: `backup NAME` or `the saved state NAME`. */
   readonly source: string
   readonly name: string
@@ -31,15 +39,17 @@ export interface ClusterReset {
   readonly lacks?: string
 }
 
-/** Topics that have shrunk since a backup, but too few for a reset. */
-export interface SmallLoss {
+/** The records that topics have lost under their old ids, in losses too small for a reset. */
+export interface SmallLoss extends LossCounts {
+  /** The last backup before the newest loss. */
   readonly backup: string
+  /** The last backup before each other loss. */
+  readonly earlierBackups: readonly string[]
   readonly topics: readonly string[]
-  /** Counted in offsets. */
   readonly records: number
 }
 
-interface TopicComparison {
+export interface TopicComparison {
   /** How many backups and saved states of this cluster kdr has compared it with. */
   readonly compared: number
   /** A reset that no restore has undone and no operator has accepted. */
@@ -81,26 +91,55 @@ export const describeSmallLoss = ({ backup, topics, records }: SmallLoss): Messa
 export const formatAccessRestore = (backup: string): Message =>
   kdr('backup', 'restore', backup, 'metadata', '--exclude-topic', '*')
 
-/** The ACLs come first, because without them any client may be allowed to read the restored records. */
-const adviseKeepingNewRecords = ({ logs }: ClusterReset, backup: string): Message => {
-  // Old and new records share the offsets of a shortened log, so kdr cannot join them.
-  if (logs === 'shortened')
-    return advise`To keep those, restore into new topics, and then accept the reset:
-      ${kdr('backup', 'restore', backup, 'all', '--no-groups', '--topic-prefix', 'restored.')}`
-  const eachTopic = advise`for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
-  return logs === 'emptied'
-    ? advise`To keep those, ${eachTopic}`
-    : advise`To keep those, first restore the ACLs and quotas: ${formatAccessRestore(backup)}. Then, ${eachTopic}`
+const describeBothSides = ({ records, newRecords }: LossCounts): string => {
+  const lost = records === null ? 'records that kdr could not count' : `up to ${plural(records, 'lost record')}`
+  if (newRecords === null) return `the store has ${lost}, and kdr could not count the cluster's newer records`
+  const written = newRecords === 0 ? 'no newer records yet' : `about ${plural(newRecords, 'newer record')}`
+  return `the store has ${lost}, and the cluster has ${written}`
 }
 
+/** A longer list of topics would not fit on the screen, so the advised restore then takes all topics. */
+const MAX_ADVISED_TOPICS = 5
+
+/** Old and new records share the offsets of a shortened log, so kdr can only restore the old ones beside it. */
+const formatRestoreToNewTopics = (backup: string, topics: readonly string[] = []): Message => {
+  const selection = topics.length > MAX_ADVISED_TOPICS ? [] : topics.flatMap((topic) => ['--topic', topic])
+  return kdr('backup', 'restore', backup, 'all', ...selection, '--no-groups', '--topic-prefix', 'restored.')
+}
+
+const adviseOnSmallLoss = (loss: SmallLoss): Message => {
+  const { backup, earlierBackups, topics } = loss
+  const earlier =
+    earlierBackups.length === 0 ? '' : ` Repeat that with another prefix for ${joinTruncated(earlierBackups, 3)}.`
+  return advise`${describeBothSides(loss)}. To keep both, restore into new topics:
+    ${formatRestoreToNewTopics(backup, topics)}.${earlier} Afterwards, or to give up the lost records:
+    ${kdr('assess', '--accept-reset')}`
+}
+
+/** The ACLs come first, because without them any client may be allowed to read the restored records. */
+const adviseKeepingBoth = ({ logs }: ClusterReset, backup: string): Message => {
+  if (logs === 'shortened')
+    return advise`restore into new topics, and then accept the reset: ${formatRestoreToNewTopics(backup)}`
+  const eachTopic = advise`for each topic: ${kdr('recover', 'topic', 'TOPIC', '--backup', backup)}`
+  return logs === 'emptied'
+    ? eachTopic
+    : advise`first restore the ACLs and quotas: ${formatAccessRestore(backup)}. Then, ${eachTopic}`
+}
+
+const ATTACH_OLD_DISKS = 'attach the old disks if they exist, and make a full backup'
+
+/** Begins with the way that deletes no record. */
 const adviseRestore = (reset: ClusterReset): Message => {
   const { name, backup, hasTopics } = reset
-  if (backup === null) return advise`kdr found no backup, so count the loss: ${kdr('assess', '--against', name)}`
-  return hasTopics
-    ? advise`stop the clients and restore, which deletes their new records:
-        ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}.
-        ${adviseKeepingNewRecords(reset, backup)}`
-    : advise`restore the backup: ${kdr('recover', 'complete-loss', '--backup', backup)}`
+  if (backup === null)
+    return advise`kdr found no backup, so count the loss: ${kdr('assess', '--against', name)}.
+      To get the old records in place of the new ones, ${ATTACH_OLD_DISKS}`
+  if (!hasTopics)
+    return advise`${describeBothSides(reset)}. So ${ATTACH_OLD_DISKS}. Otherwise restore the backup:
+      ${kdr('recover', 'complete-loss', '--backup', backup)}`
+  return advise`${describeBothSides(reset)}. To keep both, ${adviseKeepingBoth(reset, backup)}.
+    If the newer records may go, ${ATTACH_OLD_DISKS}. Or stop the clients and replace the topics:
+    ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
 }
 
 const adviseOnReset = (reset: ClusterReset): Message => {
@@ -108,7 +147,7 @@ const adviseOnReset = (reset: ClusterReset): Message => {
   if (reset.lacks !== undefined)
     return advise`set missing users and broker settings with kafka-configs. To restore ACLs and quotas:
       ${formatAccessRestore(reset.name)}. To do without the rest: ${accept}`
-  return advise`if the old disks exist, attach them again and make a full backup. Otherwise ${adviseRestore(reset)}.
+  return advise`${adviseRestore(reset)}.
     If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${accept}`
 }
 
@@ -159,7 +198,10 @@ const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diag
 /** Adds the finding to a diagnosis of the servers. The registry's own rule has already reported lost schemas. */
 export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Diagnosis => {
   if (finding.kind === 'nothing-missing') return diagnosis
-  if (finding.kind === 'small-loss') return { ...diagnosis, lostRecords: describeSmallLoss(finding.loss) }
+  if (finding.kind === 'small-loss') {
+    const hasOtherAdvice = diagnosis.next.length > 0 || diagnosis.instead !== null
+    return hasOtherAdvice ? diagnosis : { ...diagnosis, instead: adviseOnSmallLoss(finding.loss) }
+  }
   if (finding.kind === 'lost-schemas') return { ...diagnosis, storedData: 'missing' }
   if (finding.kind === 'reset') {
     // A restore that has begun already explains the missing data, and its advice is to finish it.
@@ -172,6 +214,12 @@ export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Di
     : unread
 }
 
+/** Adds the line `Lost:`, which stays beside a more serious finding. */
+export const addLostRecords = (diagnosis: Diagnosis, { topics }: StoreEvidence): Diagnosis =>
+  topics.known && topics.value.smallLoss !== undefined
+    ? { ...diagnosis, lostRecords: describeSmallLoss(topics.value.smallLoss) }
+    : diagnosis
+
 /** Grades the evidence for `kdr verify`. */
 export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
   const finding = judgeStoreEvidence(evidence)
@@ -183,7 +231,7 @@ export const checkStoredData = (evidence: StoreEvidence): GradedOutcome => {
     case 'unread-and-empty':
       return { result: 'UNKNOWN', detail: `${EMPTY_CLUSTER_DOUBT}; not known: ${finding.what}` }
     case 'small-loss':
-      return inconclusiveCheck(advise`the cluster has lost ${describeSmallLoss(finding.loss)}`)
+      return failCheck(advise`the cluster has lost ${describeSmallLoss(finding.loss)}`)
     case 'unread':
       return inconclusiveCheck(`not known: ${finding.what}`)
     case 'nothing-missing':

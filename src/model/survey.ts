@@ -531,7 +531,7 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly unfinishedRestore?: UnfinishedRestore
   /** Set if the backup store has data that the cluster lacks, or if kdr could not compare the two. */
   readonly storedData?: 'missing' | 'unread'
-  /** Set if a few topics lack records of a backup. That changes no verdict. */
+  /** Set if topics lack records of a backup, but too few for a reset. That changes no verdict. */
   readonly lostRecords?: Message
   /** Set if the verdict is `unknown` only because of `storedData`. */
   readonly isStoreVerdict?: true

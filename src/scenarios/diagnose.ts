@@ -6,7 +6,7 @@ import type { DiagnosisContext } from '../judgement/diagnosis/rules.ts'
 import { buildDiagnosisTable } from '../judgement/diagnosis/table.ts'
 import { addTrimmedReplicas } from '../judgement/diagnosis/trimmed-replicas.ts'
 import { adviseExportFirst, mayHoldLastSchemas } from '../judgement/schema-registry.ts'
-import { addStoreFinding, judgeStoreEvidence, type StoreEvidence } from '../judgement/store-evidence.ts'
+import { addLostRecords, addStoreFinding, judgeStoreEvidence, type StoreEvidence } from '../judgement/store-evidence.ts'
 import { advise } from '../model/advice.ts'
 import type { ClientView } from '../model/client-view.ts'
 import { type Diagnosis, type Survey, withDiagnosisReason } from '../model/survey.ts'
@@ -32,7 +32,7 @@ const diagnoseWithEvidence = (survey: Survey, { store = null, ...context }: Clus
   if (store === null) return applyRules(survey, context)
   const finding = judgeStoreEvidence(store)
   const lostSchemas = finding.kind === 'lost-schemas' ? finding.lost : undefined
-  return addStoreFinding(applyRules(survey, { ...context, lostSchemas }), finding)
+  return addLostRecords(addStoreFinding(applyRules(survey, { ...context, lostSchemas }), finding), store)
 }
 
 /** A restore stops the registry, which erases the schemas that are newer than the backup. So their export comes first. */

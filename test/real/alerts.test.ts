@@ -107,6 +107,12 @@ const CASES: readonly Case[] = [
     ...{ fires: 8, quiet: 18, summary: 'Kafka has lost data that only a backup still has' },
   },
   {
+    alert: 'KafkaRecordsLost',
+    source: 'kdr',
+    series: { [`kdr_protect_lost_records{${OWN}}`]: '0x4 9x9 0x20' },
+    ...{ fires: 8, quiet: 18, summary: 'Kafka has lost up to 9 records that only a backup still has' },
+  },
+  {
     alert: 'KafkaUnprotected',
     source: 'kdr',
     series: {

@@ -29,7 +29,7 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'adapters/kubernetes/read/own-settings.ts',
     'adapters/process/volumes.ts',
     ...Array(3).fill('backup/create/watch-logs.ts'),
-    ...Array(2).fill('operations/resets/compare.ts'),
+    ...Array(3).fill('operations/resets/compare.ts'),
     'operations/recover/choose-backup.ts',
     'steps/partitions/replica-disks.ts',
     'survey/aborted-tails.ts',

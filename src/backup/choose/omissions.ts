@@ -18,13 +18,19 @@ import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
 import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
-import { readRestoreNotes } from '../resets/notes.ts'
+import { readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
 import { listClusterHistory } from './history.ts'
 import { describeBackupAfterReset, describeOtherClusters, type LatestBackup } from './latest.ts'
-import { describeTruncation, findTruncatedTopics, formatRestoreBeside, tryReadManifest } from './truncations.ts'
+import {
+  describeTruncation,
+  findTruncatedTopics,
+  formatRestoreBeside,
+  selectOpenTruncations,
+  tryReadManifest,
+} from './truncations.ts'
 
 /**
  * A topic that was lost within this time before the latest backup counts as part of the disaster. The time is longer
@@ -225,10 +231,8 @@ export const findOmittedTopics = async (
 
   // With an older backup or --to-time, the operator has chosen to do without some topics and records.
   const ids = { clusterId: latest.cluster_id, topics: Array.from(latestTopics.ids, ([name, id]) => ({ name, id })) }
-  const restores = await readRestoreNotes(opened.store, ids, signal).catch(
-    onCode([], 'store-denied', 'object-archived'),
-  )
-  const note = restores.find(({ at }) => at <= latestAt)
+  const lossNotes = await readAllNotes(opened.store, signal).catch(onCode([], 'store-denied', 'object-archived'))
+  const note = selectRestoreNotes(lossNotes, ids).find(({ at }) => at <= latestAt)
   const restoredIds = new Map(note?.topics.map(({ name, id }) => [name, id]))
   const isGivenUp = (topic: string, lastSeenAt: Instant): boolean =>
     note !== undefined &&
@@ -271,7 +275,8 @@ export const findOmittedTopics = async (
 
   // A truncated topic keeps its id, so the loop above does not find it.
   const keysToRestore = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
-  for (const found of await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal))
+  const recent = await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal)
+  for (const found of selectOpenTruncations(recent, lossNotes, backups))
     if (keysToRestore.has(`${found.topic} ${found.topicId}`) && !isGivenUp(found.topic, parseInstant(found.last.date)))
       lacks.push({
         what: `the truncated records of ${found.topic}`,

@@ -11,6 +11,8 @@ import { isTruncationRestart } from '../format/stored-reasons.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { linkBackups } from '../read/links.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
+import { findNotedBackup, isReset, judgeNotedLoss } from '../resets/noted-losses.ts'
+import type { ResetNote } from '../resets/notes.ts'
 
 const MAX_COMPARED_BACKUPS = 500
 
@@ -46,7 +48,7 @@ export const tryReadManifest = (
  * Lists the partitions that end at a lower offset in `after` than in `before`. A full backup does not record
  * truncations, so this is their only sign. It misses a log that has since grown to its old length.
  */
-const listShorterPartitions = (before: ArchiveManifest, after: ArchiveManifest) => {
+export const listShorterPartitions = (before: ArchiveManifest, after: ArchiveManifest) => {
   // If the two backups ran at the same time, `before` may have read the later state, so a shorter log proves nothing.
   if (parseInstant(before.finished_at ?? before.backup_date) > parseInstant(after.backup_date)) return []
   const findBefore = createPartitionFinder(before.partitions)
@@ -116,7 +118,31 @@ export const findTruncatedTopics = async (
   return [...found.values()]
 }
 
-export const describeTruncation = ({ topic, last }: TruncatedTopic): string =>
+/**
+ * Lists the truncations that make a restore of the last of these backups incomplete. A noted loss counts, however old
+ * it is, until a run has counted it or the operator accepts it. Of the others, only the `recent` ones count.
+ */
+export const selectOpenTruncations = (
+  recent: readonly TruncatedTopic[],
+  notes: readonly ResetNote[],
+  backups: readonly BackupManifest[],
+): readonly Omit<TruncatedTopic, 'next'>[] => {
+  const noted = notes.flatMap((note) => {
+    const last = note.truncation && findNotedBackup(backups, note)
+    if (last === undefined || last === backups.at(-1)) return []
+    const state = judgeNotedLoss(note, notes)
+    // after-reset.ts reports an open reset.
+    const isOpen = state === 'open' && !isReset(note)
+    const isSettled = state === 'accepted' || (state === 'explained' && !isReset(note))
+    return note.truncation?.topics.map(({ name, id }) => ({ topic: name, topicId: id, last, isOpen, isSettled })) ?? []
+  })
+  const toKey = ({ topic, last }: Omit<TruncatedTopic, 'next'>) => `${topic} ${last.name}`
+  const settled = new Set(noted.filter(({ isSettled }) => isSettled).map(toKey))
+  const open = [...recent.filter((found) => !settled.has(toKey(found))), ...noted.filter(({ isOpen }) => isOpen)]
+  return [...new Map(open.map((found) => [toKey(found), found])).values()]
+}
+
+export const describeTruncation = ({ topic, last }: Pick<TruncatedTopic, 'topic' | 'last'>): string =>
   `${topic} was truncated after ${last.date}, and ${last.name} has its earlier records`
 
 /** Returns the command that restores the topic from that backup under another name, beside the present topic. */

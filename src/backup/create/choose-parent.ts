@@ -77,15 +77,18 @@ interface ParentComparison {
   readonly plans: readonly PartitionReadPlan[]
 }
 
-/** Yields the leader epoch in which the parent ended, for each partition that has had records and answers now. */
+/**
+ * Yields the leader epoch in which the parent ended, for each log that may continue the parent's records. A recreated
+ * or shorter log does not, and its leader may never have had that epoch.
+ */
 function* listParentEpochs({
   parent,
   plans,
 }: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
   const findInParent = createPartitionFinder(parent.partitions)
-  for (const { topic, partition, problem } of plans) {
+  for (const { topic, topicId, partition, highWatermark, problem } of plans) {
     const before = findInParent({ topic, partition })
-    if (before !== undefined && before.end !== '0' && problem === null)
+    if (before?.topicId === topicId && before.end !== '0' && problem === null && highWatermark >= BigInt(before.end))
       yield { topic, partition, epoch: before.leaderEpoch }
   }
 }

@@ -2,7 +2,7 @@
 // time to which a restore can bring back the whole cluster. A round writes no backup
 //
 // - if the cluster is idle. The last backup still restores it, so the moment moves on (idle-cluster.ts).
-// - while the cluster has lost its data (lost-cluster.ts, pause.ts).
+// - after a reset or a new cluster id (pause.ts).
 // - during the first minute in which a backup would be incomplete, because a broker may be restarting.
 // - for a growing time, if it would be one more full backup in a row.
 
@@ -20,13 +20,15 @@ import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { canDecrypt } from '../read/try-keys.ts'
+import { isOpenReset, isReset, listNotedLosses } from '../resets/noted-losses.ts'
 import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { listBackedUpTopics, measureTruncation } from '../resets/shrunken-logs.ts'
 import { listExcludedTopics } from '../topic-selection.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type ClusterFingerprint, fingerprintPlan, isClusterUnchanged } from './idle-cluster.ts'
-import { type ClusterExtent, describeClusterLoss, measureCluster } from './lost-cluster.ts'
+import { type ClusterExtent, measureCluster, toClusterIds } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
-import { LossPause } from './pause.ts'
+import { describeNewIds, LossPause } from './pause.ts'
 import { ResetWatch } from './reset-watch.ts'
 import { hasElapsed, MAX_CLOCK_SKEW_MS, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
@@ -77,7 +79,6 @@ export class BackupRounds {
   /** The topics and end offsets of the last backup, against which a loss is detected. */
   #reference: { readonly date: string; readonly extent: ClusterExtent } | null = null
   #pause: LossPause | null = null
-  #resetPause: LossPause | null = null
   readonly #resets: ResetWatch
   #opened: OpenedTopics | null = null
   /** Whether the last round has seen the cluster with its data. */
@@ -337,11 +338,11 @@ export class BackupRounds {
     const extent = measureCluster(plan.clusterId, plan.chosen.plans, plan.metadata.excludedTopics)
     // A pause belongs to one backup. A newer backup, such as one that the operator has made, ends it.
     if (this.#pause?.backup.date !== last?.date) this.#pause = null
-    if (last !== null) this.#pause ??= await this.#findLoss(last, extent, wasWatched, signal)
+    if (last !== null) await this.#checkForLoss(last, plan, extent, wasWatched, signal)
 
-    const resetPause = last && (await this.#checkForReset(last, plan, signal))
-    const pause = this.#pause ?? resetPause
-    const reason = pause?.judge(plan, extent, await this.#readNotes(signal), ports.clock.now()) ?? null
+    const [pause, { showsNoReset }] = [this.#pause, this.#resets]
+    const reason =
+      pause?.judge(plan, extent, { notes: await this.#readNotes(signal), showsNoReset }, ports.clock.now()) ?? null
     this.#opened = reason?.opened ?? null
     if (pause === null || reason === null) {
       if (status.state === 'paused') await this.#reportResumption(signal)
@@ -368,43 +369,54 @@ export class BackupRounds {
   }
 
   /**
-   * Notes a loss before the next backup hides it. Returns a pause if most topics have shrunk since `last`, even if only
-   * a little. That pause lasts at most as long as the reset is open.
+   * Notes a loss before the next backup hides it, and begins the pause after a reset. The pause must not depend on the
+   * comparison with the whole store, which may fail. `wasWatched` says whether the round before saw the cluster's data.
    */
-  async #checkForReset(last: BackupManifest, { chosen }: BackupPlan, signal: AbortSignal): Promise<LossPause | null> {
-    const truncated = chosen.link.restarts?.filter(isTruncationRestart).length ?? 0
-    const isSuspect = this.#pause !== null || truncated > 0 || chosen.type === 'full'
-    if (isSuspect || getOriginal(last).name !== this.#last?.name)
-      await this.#resets.check(`${last.date} ${isSuspect} ${truncated}`, signal)
-
-    const { reset } = this.#status
-    if (this.#pause !== null || truncated === 0 || reset?.backup !== last.name) this.#resetPause = null
-    else this.#resetPause ??= await this.#beginPause(last, reset.text, signal)
-    return this.#resetPause
-  }
-
-  async #beginPause(backup: BackupManifest, loss: string, signal: AbortSignal): Promise<LossPause> {
-    const archives = await openBackupChain(this.#setup.ports.store, backup.name, null, signal)
-    const chain = archives.map(({ manifest }) => manifest)
-    return new LossPause(backup, chain, measureCluster(backup.cluster_id, chain.at(-1)?.partitions ?? []), loss)
-  }
-
-  /**
-   * Returns the pause to begin if the cluster has lost the data of this backup, or null if it has not. `wasWatched`
-   * says whether the round before saw the cluster with its data.
-   */
-  async #findLoss(
-    backup: BackupManifest,
+  async #checkForLoss(
+    last: BackupManifest,
+    { chosen }: BackupPlan,
     extent: ClusterExtent,
     wasWatched: boolean,
     signal: AbortSignal,
-  ): Promise<LossPause | null> {
+  ): Promise<void> {
     const { store } = this.#setup.ports
-    if (this.#reference?.date !== backup.date) {
-      const { manifest } = await openArchive(store, backup.name, null, signal)
-      this.#reference = { date: backup.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
+    if (this.#reference?.date !== last.date) {
+      const { manifest } = await openArchive(store, last.name, null, signal)
+      this.#reference = { date: last.date, extent: measureCluster(manifest.cluster_id, manifest.partitions) }
     }
-    const loss = describeClusterLoss(this.#reference.extent, extent, wasWatched)
-    return loss === null ? null : this.#beginPause(backup, loss, signal)
+    const before = this.#reference.extent
+    const truncated = chosen.link.restarts?.filter(isTruncationRestart).length ?? 0
+    const mayHaveShrunk = truncated > 0 || chosen.type === 'full'
+    if (this.#pause === null) {
+      const loss =
+        describeNewIds(before, extent, wasWatched) ??
+        (mayHaveShrunk ? await this.#describeShrunkenCluster(last, extent, signal) : null)
+      if (loss !== null) {
+        const chain = (await openBackupChain(store, last.name, null, signal)).map(({ manifest }) => manifest)
+        this.#pause = new LossPause(last, chain, before, loss)
+      }
+    }
+
+    const [isLost, { name }] = [this.#pause !== null, getOriginal(last)]
+    if (isLost || mayHaveShrunk || name !== this.#last?.name)
+      await this.#resets.check(`${name} ${isLost} ${chosen.type} ${truncated}`, signal, name)
+  }
+
+  /** Describes a reset under the same ids since this backup, as the leaders or a note show it. Otherwise returns null. */
+  async #describeShrunkenCluster(
+    backup: BackupManifest,
+    extent: ClusterExtent,
+    signal: AbortSignal,
+  ): Promise<string | null> {
+    const { ports } = this.#setup
+    const topics = listBackedUpTopics((await openArchive(ports.store, backup.name, null, signal)).manifest)
+    const measured = await measureTruncation(ports, toClusterIds(extent).topics, { backup, topics }, signal)
+    const noted = listNotedLosses(await this.#readNotes(signal), [backup]).filter(isOpenReset)
+    const [reset] = [measured, ...noted.map(({ note }) => note)]
+      .filter(isReset)
+      .flatMap(({ truncation }) => truncation ?? [])
+    return reset === undefined
+      ? null
+      : `${reset.topics.length} of ${plural(reset.filled, 'topic')} with records have shrunk, such as ${reset.topics[0]?.name}`
   }
 }

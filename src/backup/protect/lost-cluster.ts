@@ -1,10 +1,9 @@
-// Detects that a cluster has lost the data of its last backup, and that a restore has brought it back. In between, kdr
-// protect pauses, because a backup of the empty or half restored cluster would become `latest`. The functions compare
-// topic ids and sums of end offsets, and are pure.
+// Shows how far a restore has brought back a cluster that has lost its data. Until then, kdr protect pauses, because a
+// backup of the empty or half restored cluster would become `latest`. The functions compare topic ids and sums of end
+// offsets, and are pure.
 import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { plural } from '../../units.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
 import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
 
@@ -64,28 +63,10 @@ export const isSameRebuild = (before: ClusterExtent, current: ClusterExtent): bo
     return id !== null || topic.end === null || topic.end >= (end ?? 0)
   })
 
-/**
- * Describes what the cluster has lost, or returns null if it still has at least half of its topics with records. Topics
- * are deleted and recreated every day, so the loss of the only topic with records needs a further sign: either no topic
- * at all is left, or kdr has not `watched` the cluster without interruption.
- */
-export const describeClusterLoss = (before: ClusterExtent, now: ClusterExtent, watched: boolean): string | null => {
-  const filled = [...before.topics].filter(([, { end }]) => end !== 0)
-  if (filled.length === 0) return null
-  if (before.clusterId !== now.clusterId) return `the cluster has the id ${now.clusterId}, not ${before.clusterId}`
-
-  // A topic counts as lost if it is gone, has another id, or has shrunk to less than half.
-  const lost = filled.filter(([name, { id, end }]) => {
-    const topic = now.topics.get(name)
-    return topic === undefined || hasOtherId(id, topic.id) || (topic.end !== null && topic.end < (end ?? 0) / 2)
-  })
-  if (lost.length <= filled.length / 2 || (lost.length === 1 && watched && now.topics.size > 0)) return null
-
-  return (
-    `the cluster has lost ${lost.length} of ${plural(filled.length, 'topic')} with records, ` +
-    `such as ${lost[0]?.[0]}`
-  )
-}
+export const toClusterIds = ({ clusterId, topics }: ClusterExtent) => ({
+  clusterId,
+  topics: Array.from(topics, ([name, { id }]) => ({ name, id })),
+})
 
 /**
  * Returns, for each topic with records, the sum of end offsets that it has at least after a restore of this chain. If a

@@ -1,5 +1,5 @@
-// Decides when the pause of kdr protect after the loss of a cluster is over. The note of a finished restore ends it,
-// and so does an accepted reset.
+// The pause of kdr protect after a reset or a new cluster id. The note of a finished restore ends it, and so does a
+// reset that is accepted or no longer open.
 //
 // Without such a note, the cluster must have the records and groups of its last backup again. That covers restores by
 // an older kdr, from a copy of the store, or of one topic after another.
@@ -9,8 +9,10 @@ import type { BackupPlan } from '../create/backup-plan.ts'
 import { findLoadingTopics } from '../create/loading-topics.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
+import { isReset } from '../resets/noted-losses.ts'
 import { type ResetNote, type RestoreNote, selectRestoreNotes } from '../resets/notes.ts'
-import { type ClusterExtent, computeRestoredEnds, listUnrestoredTopics } from './lost-cluster.ts'
+import { isUserTopic, sharesTopic } from '../resets/states.ts'
+import { type ClusterExtent, computeRestoredEnds, listUnrestoredTopics, toClusterIds } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 
 /**
@@ -18,6 +20,26 @@ import type { OpenedTopics } from './opened-topics.ts'
  * reappear. A restore sets their offsets last, and may leave some groups out.
  */
 const RESTORED_GROUPS_TIMEOUT_MS = minutes(10)
+
+/**
+ * Says that a cluster with records has got a new id, or that all its topics have. Returns null otherwise. The only topic
+ * with records may simply be recreated, so its new id counts only if kdr has not `watched` the cluster all along.
+ */
+export const describeNewIds = (before: ClusterExtent, now: ClusterExtent, watched: boolean): string | null => {
+  const filled = [...before.topics.values()].filter(({ end }) => end !== 0).length
+  if (filled === 0) return null
+  if (before.clusterId !== now.clusterId) return `the cluster has the id ${now.clusterId}, not ${before.clusterId}`
+  if (filled === 1 && watched && now.topics.size > 0) return null
+  return sharesTopic(toClusterIds(before), toClusterIds(now)) ? null : 'no topic has kept its old id'
+}
+
+/** What the store says about the loss. */
+interface StoreFindings {
+  /** The notes of all clusters. */
+  readonly notes: readonly ResetNote[]
+  /** Whether the last comparison with the store was complete, and has found no open reset. */
+  readonly showsNoReset: boolean
+}
 
 /** Why the pause goes on. */
 interface PauseReason {
@@ -62,23 +84,38 @@ export class LossPause {
     return isOwnData && isIntact && (hasNewIds || at > parseInstant(this.backup.date))
   }
 
-  #isAccepted({ kind, closes, clusterId, lastSeenAt }: ResetNote, cluster: ClusterExtent): boolean {
-    return (
-      (closes?.why ?? kind) === 'accepted' &&
-      clusterId === cluster.clusterId &&
-      lastSeenAt >= parseInstant(this.backup.date)
+  /** Whether the operator has accepted this reset, and not only a smaller loss before it. */
+  #isAccepted(notes: readonly ResetNote[], cluster: ClusterExtent): boolean {
+    const since = parseInstant(this.backup.date)
+    const own = notes.filter(({ clusterId, lastSeenAt }) => clusterId === cluster.clusterId && lastSeenAt >= since)
+    const smaller = new Set(own.flatMap((note) => (isReset(note) ? [] : note.at)))
+    return own.some(
+      ({ kind, closes }) => kind === 'accepted' || (closes?.why === 'accepted' && !smaller.has(closes.at)),
     )
   }
 
-  /** Returns why the pause goes on, or null if it is over. `notes` are those of the whole store. */
-  judge(plan: BackupPlan, cluster: ClusterExtent, notes: readonly ResetNote[], now: Instant): PauseReason | null {
-    if (notes.some((each) => this.#isAccepted(each, cluster))) return null
+  /** Whether the users' topics have their old ids, but no record. A recovery that has counted this may restore next. */
+  #isEmptied({ topics }: ClusterExtent): boolean {
+    const kept = [...topics].filter(([name, { id }]) => isUserTopic(name) && id === this.#before.topics.get(name)?.id)
+    return kept.length > 0 && kept.every(([, { end }]) => !end)
+  }
+
+  /** Returns why the pause goes on, or null if it is over. */
+  judge(
+    plan: BackupPlan,
+    cluster: ClusterExtent,
+    { notes, showsNoReset }: StoreFindings,
+    now: Instant,
+  ): PauseReason | null {
+    if (this.#isAccepted(notes, cluster)) return null
     const getId = (topic: string) => cluster.topics.get(topic)?.id
     const loading = findLoadingTopics(plan.metadata.topics)
     for (const topic of loading) if (getId(topic)) this.#seenLoading.add(getId(topic))
 
-    const ids = { ...cluster, topics: Array.from(cluster.topics, ([name, { id }]) => ({ name, id })) }
-    const note = selectRestoreNotes(notes, ids).find((each) => this.#matches(each, cluster))
+    const note = selectRestoreNotes(notes, toClusterIds(cluster)).find((each) => this.#matches(each, cluster))
+    const awaitsRestore = note !== undefined || loading.size > 0 || this.#isEmptied(cluster)
+    if (showsNoReset && !awaitsRestore && cluster.clusterId === this.#before.clusterId) return null
+
     const pending = note && new Set(note.restore.pending)
     const short = listUnrestoredTopics(this.#restoredEnds, cluster).filter((topic) => pending?.has(topic) ?? true)
     const unfinished = [...loading].find((topic) => this.#restoredEnds.has(topic) && (pending?.has(topic) ?? true))

@@ -3,6 +3,7 @@
 // way do erased values and expired records ever leave the store.
 import { sumBy } from '../../collections.ts'
 import { days, hours, type Instant, minutes, parseInstant, plural } from '../../units.ts'
+import { listShorterPartitions } from '../choose/truncations.ts'
 import { type BackupSupervisor, createBackup } from '../create/create-backup.ts'
 import type { BackupEvent } from '../create/options.ts'
 import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
@@ -12,7 +13,8 @@ import { listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type BackupRounds, backupPostponedError, listReadFailures } from './backup-rounds.ts'
-import { describeClusterLoss, measureCluster } from './lost-cluster.ts'
+import { measureCluster } from './lost-cluster.ts'
+import { describeNewIds } from './pause.ts'
 import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
 import type { ProtectedStoreView } from './store-view.ts'
 
@@ -43,9 +45,12 @@ export const findRenewalReason = (
 
 /** Returns why the new full backup is worse than the last backup of the old chain, or null if it is not. */
 const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | null => {
+  // The old chain must see a loss first, because the new full backup would hide it.
+  const [shorter] = listShorterPartitions(last, full)
+  if (shorter !== undefined) return `${shorter.topic} has just lost records`
   // A topic that was deleted while the full backup read it counts as lost.
   const undeleted = full.partitions.filter(({ gaps }) => !gaps.some((gap) => decodeGap(gap) === 'deleted'))
-  const loss = describeClusterLoss(
+  const loss = describeNewIds(
     measureCluster(last.cluster_id, last.partitions),
     measureCluster(full.cluster_id, undeleted),
     false,

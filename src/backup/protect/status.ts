@@ -58,10 +58,14 @@ export type ProtectEvent =
   | { readonly type: 'protect.backup'; readonly backup: CreateBackupResult; readonly took: Millis }
   | { readonly type: 'protect.note'; readonly level: 'warning' | 'info' | 'detail'; readonly text: Message }
 
-export interface OpenReset {
-  /** The last backup before the reset, or null if only saved states show it. */
-  readonly backup: string | null
-  readonly text: string
+/** The losses that are neither restored, counted by a run, nor accepted. */
+interface OpenLosses {
+  /** The description of a reset, or null. */
+  readonly reset: string | null
+  /** The records of the losses that are no reset. */
+  readonly lostRecords: number
+  /** False if kdr could not read every log, and may have missed a loss. */
+  readonly isComplete: boolean
 }
 
 export interface ProtectSetup {
@@ -81,10 +85,10 @@ export interface ProtectSetup {
    */
   readonly withFolder?: <T>(name: string, use: (store: BackupStore) => Promise<T>) => Promise<T>
   /**
-   * Notes lost data in the store, as `kdr backup create` does, and returns the open reset. The result is undefined if
-   * kdr could not find out. A drill has no such function.
+   * Notes lost data in the store, as `kdr backup create` does. It compares the cluster with the newest backups, and
+   * with the backup `uncompared`. The result is null if kdr could not find out. A drill has no such function.
    */
-  readonly noteLosses?: (signal: AbortSignal) => Promise<OpenReset | null | undefined>
+  readonly noteLosses?: (signal: AbortSignal, uncompared?: string) => Promise<OpenLosses | null>
   /** The command with which the operator ends a pause of kdr protect. */
   readonly resumeCommand: Message
 }
@@ -136,7 +140,8 @@ export class ProtectStatus {
   inconsistent: readonly InconsistentApplication[] = []
   /** Every archive that a restore of the latest backup needs has been verified as intact since this time. */
   verifiedAt: Instant | null = null
-  reset: OpenReset | null = null
+  reset: OpenLosses['reset'] = null
+  lostRecords = 0
   /** The full backup that kdr is writing. */
   runningFull: string | null = null
   readonly pairs: PairProtection[] = []

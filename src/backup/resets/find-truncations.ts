@@ -6,19 +6,20 @@ import type { PartitionTable } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { openBackupChain } from '../read/chain.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
-import { findNotedBackup, isResetNote, judgeNotedLoss, listNotedLosses, type NotedLoss } from './noted-losses.ts'
+import type { RestoreArchive } from '../restore/options.ts'
+import { findNotedBackup, isReset, judgeNotedLoss, listNotedLosses, type NotedLoss } from './noted-losses.ts'
 import { type ResetNote, type ShrunkenTopic, selectRestoreNotes } from './notes.ts'
 import { selectLackingTopics } from './records.ts'
 import {
-  type EarlierTopic,
+  type EarlierLogs,
   type LeaderPorts,
   listBackedUpTopics,
   listLoadedTopics,
-  readShrunkenTopics,
+  measureTruncation,
+  openChainUnlessDamaged,
 } from './shrunken-logs.ts'
 import { isFileError, selectStateBackups } from './states.ts'
 
@@ -32,21 +33,23 @@ export interface TruncationSearch {
   readonly table: PartitionTable
   /** A new backup already has the shorter logs. A restore may have ended a loss that kdr no longer reports. */
   readonly after?: 'backup' | 'restore' | undefined
+  /** A backup with which an earlier comparison has failed. The later backups may already have the shorter logs. */
+  readonly uncompared?: string | undefined
   readonly signal: AbortSignal
 }
 
-/** How far the logs reached at the time `at`, and the backup that has those records. */
-interface Baseline {
-  readonly backup: BackupManifest
-  readonly at: Instant
-  readonly topics: readonly EarlierTopic[]
-}
+type Baseline = EarlierLogs & { readonly at: Instant }
 
 /** Each schedule with --topic has a chain of its own. kdr compares this many of them. */
 const MAX_PARTIAL_CHAINS = 8
 
 /** Selects the backups to compare, newest first. An incomplete one may lack the very logs that were lost. */
-const selectComparedBackups = ({ backups, clusterId, after }: TruncationSearch): readonly BackupManifest[] => {
+const selectComparedBackups = ({
+  backups,
+  clusterId,
+  after,
+  uncompared,
+}: TruncationSearch): readonly BackupManifest[] => {
   const own = selectStateBackups(backups).filter(({ cluster_id }) => cluster_id === clusterId)
   const select = (among: readonly BackupManifest[]) => {
     const chains = among.some((one) => getGeneration(one) > 0)
@@ -56,7 +59,11 @@ const selectComparedBackups = ({ backups, clusterId, after }: TruncationSearch):
       .slice(-MAX_PARTIAL_CHAINS)
       .flatMap((chain) => compact([chain.at(-1), chain.findLast(({ status }) => status === 'complete')]))
   }
-  const selected = unique([...select(own), ...(after === 'backup' ? select(own.slice(0, -1)) : [])])
+  const selected = unique([
+    ...select(own),
+    ...(after === 'backup' ? select(own.slice(0, -1)) : []),
+    ...own.filter((one) => getOriginal(one).name === uncompared),
+  ])
   return selected.sort((one, other) => own.indexOf(other) - own.indexOf(one))
 }
 
@@ -81,23 +88,19 @@ async function* listBaselines(search: TruncationSearch, unread: string[]): Async
   const later = compared.filter(({ date, status }) => parseInstant(date) > restore.at && status === 'complete')
   const backup = findNotedBackup(backups, restore)
   if (backup !== undefined && later.length <= (search.after === 'backup' ? 1 : 0))
-    yield { backup, at: restore.at, topics: listLoadedTopics(restore, table) }
+    yield { backup, at: restore.at, topics: listLoadedTopics(restore, table), isRestored: true }
 }
 
-/** Selects the topics whose records are not back. A chain that kdr cannot open shows no records to be back. */
+/** Selects the topics whose records are not back. */
 const selectStillLacking = async (
   { store, ports, table, signal }: TruncationSearch,
-  { name }: BackupManifest,
+  backup: BackupManifest,
   topics: readonly ShrunkenTopic[],
+  opened?: readonly RestoreArchive[],
 ): Promise<readonly ShrunkenTopic[]> => {
   if (topics.length === 0) return topics
-  try {
-    const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
-    return await selectLackingTopics(ports.kafka, table, chain, topics, signal)
-  } catch (error) {
-    if (isFileError(error)) return topics
-    throw error
-  }
+  const chain = (opened ?? (await openChainUnlessDamaged(store, backup, signal))).map(({ manifest }) => manifest)
+  return selectLackingTopics(ports.kafka, table, chain, topics, signal)
 }
 
 /** Selects the topics that an incomplete restore has left short, and that no later one has replaced and filled. */
@@ -128,15 +131,25 @@ const listReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncat
   return new Set(returned.flatMap(({ truncation }) => truncation?.topics.map(({ name }) => name) ?? []))
 }
 
-/** Maps each topic to the most offsets that these notes say it has lost since the time `at`. */
+/** Selects for each topic the largest of several measurements of one loss. */
+export const selectLargestLosses = (topics: readonly ShrunkenTopic[]): readonly ShrunkenTopic[] => {
+  const ascending = topics.toSorted((one, other) => one.lost - other.lost)
+  return [...new Map(ascending.map((topic) => [topic.name, topic])).values()]
+}
+
+/** Sums up by topic the offsets lost since the time `at`. Notes against the same backup describe the same loss. */
 const mapNotedOffsets = (notes: readonly ResetNote[], at: Instant): ReadonlyMap<string, number> => {
-  const topics = notes.flatMap(({ lastSeenAt, truncation }) => (lastSeenAt >= at ? (truncation?.topics ?? []) : []))
-  return new Map(topics.sort((one, other) => one.lost - other.lost).map(({ name, lost }) => [name, lost]))
+  const offsets = new Map<string, number>()
+  const later = notes.filter(({ lastSeenAt }) => lastSeenAt >= at)
+  for (const same of groupBy(later, ({ lastSeenAt }) => lastSeenAt).values())
+    for (const { name, lost } of selectLargestLosses(same.flatMap(({ truncation }) => truncation?.topics ?? [])))
+      offsets.set(name, (offsets.get(name) ?? 0) + lost)
+  return offsets
 }
 
 /** Lists the truncations that no note has ended, and why kdr may have missed one. Throws errors of Kafka and store. */
 export const findTruncations = async (search: TruncationSearch) => {
-  const { backups, notes, ports, clusterId, table, after, signal } = search
+  const { store, backups, notes, ports, clusterId, table, after, signal } = search
   const own = notes.filter((note) => note.truncation !== undefined && note.clusterId === clusterId)
   const truncations: Truncation[] = []
   for (const loss of listNotedLosses(notes, backups))
@@ -148,28 +161,30 @@ export const findTruncations = async (search: TruncationSearch) => {
 
   const unread: string[] = []
   const excused = own.filter((note) => ['accepted', 'explained'].includes(judgeNotedLoss(note, notes)))
-  for await (const { backup, at, topics } of listBaselines(search, unread)) {
+  const present = table.topics.filter(({ isLoading }) => isLoading !== true)
+  for await (const baseline of listBaselines(search, unread)) {
+    const { backup, at } = baseline
     const selectNew = (among: readonly ShrunkenTopic[], noted: readonly ResetNote[]) => {
       const offsets = mapNotedOffsets(noted, at)
       return among.filter(({ name, lost }) => lost > (offsets.get(name) ?? 0))
     }
     const readAt = ports.clock.now()
-    const read = await readShrunkenTopics(ports, table, topics, signal)
+    const read = await measureTruncation({ ...ports, store }, present, baseline, signal)
     unread.push(...read.unread)
-    const reported = truncations.map(({ note }) => note)
-    const shrunken = selectNew(read.shrunken, excused)
+    const reported = [...excused, ...truncations.map(({ note }) => note)]
+    const shrunken = selectNew(read.truncation.topics, excused)
     if (selectNew(shrunken, reported).length === 0) continue
 
-    // A loss that has grown is judged as a whole, because it may have become a reset.
-    const lacking = await selectStillLacking(search, backup, shrunken)
+    // A loss that has grown before the next backup is judged as a whole, because it may have become a reset.
+    const lacking = await selectStillLacking(search, backup, shrunken, read.chain)
     if (selectNew(lacking, reported).length === 0) continue
-    const truncation = { backup: getOriginal(backup).name, filled: topics.length, topics: [...lacking] }
+    const truncation = { ...read.truncation, topics: [...lacking] }
     const ids = { clusterId, formerClusterId: backup.cluster_id, topics: [] }
     const note: ResetNote = { kind: 'truncated', at: readAt, by: '', lastSeenAt: at, ...ids, truncation }
     const returned = listReturnedTopics(notes, truncations, at)
     const isDisplaced = lacking.every(({ name, isEmptied }) => returned.has(name) && !isEmptied)
     // On a Kafka without ids, a few shorter topics may only have been recreated.
-    if (isResetNote(note) || lacking.some(({ id }) => id !== null))
+    if (isReset(note) || lacking.some(({ id }) => id !== null))
       truncations.push({ note, backup, state: 'open', isNoted: false, lacking, isDisplaced })
   }
   return { truncations, unread: unread[0] ?? null }

@@ -37,9 +37,15 @@ export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): Lo
   return reasons.length + settling.length > 0 ? 'explained' : 'open'
 }
 
-/** New ids are always a reset. A truncation is one if most topics with records have shrunk. */
-export const isResetNote = ({ truncation }: ResetNote): boolean =>
-  truncation === undefined || truncation.topics.length > truncation.filled / 2
+/**
+ * Decides for every command whether a loss is a reset. New ids always are. Under the same ids, most topics with records
+ * must each have lost most of their records. kdr 0.7.0 counted every shorter topic, and its resets stay resets.
+ */
+export const isReset = ({ truncation }: Pick<ResetNote, 'truncation'>): boolean => {
+  if (truncation === undefined) return true
+  const mostlyLost = truncation.topics.filter(({ records }) => records === undefined || records.gone > records.had / 2)
+  return mostlyLost.length > truncation.filled / 2
+}
 
 /** Finds the last backup before the loss of this note, or the backup of its restore. */
 export const findNotedBackup = (
@@ -75,7 +81,7 @@ export const listNotedLosses = (
       return backup === undefined ? [] : { note, backup, state }
     })
 
-export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isResetNote(note)
+export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isReset(note)
 
 /** Finds the backup from before an open reset that had already shortened the logs of this later state. */
 export const findBackupBeforeTruncation = (

@@ -24,6 +24,8 @@ const shrunkenTopicSchema = v.object({
   partitions: v.array(v.number()),
   /** Whether all its logs have begun again at offset 0. */
   isEmptied: v.boolean(),
+  /** How many records it had at the backup, and how many of those are surely gone. Notes of kdr 0.7.0 lack this. */
+  records: v.optional(v.object({ had: v.number(), gone: v.number() })),
 })
 
 export type ShrunkenTopic = v.InferOutput<typeof shrunkenTopicSchema>

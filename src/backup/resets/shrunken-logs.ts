@@ -3,15 +3,19 @@
 import { groupBy, inChunks, sumBy } from '../../collections.ts'
 import type { Known } from '../../model/known.ts'
 import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { ReadPorts } from '../../ports/world.ts'
-import { PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
-import type { ArchiveManifest } from '../format/manifest.ts'
+import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
+import { type ArchiveManifest, type BackupManifest, isPostponedGap, type PartitionBackup } from '../format/manifest.ts'
+import { openBackupChain } from '../read/chain.ts'
+import { getOriginal } from '../read/links.ts'
+import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
+import { countRecordsBetween } from './count-records.ts'
 import type { RestoreNote, ShrunkenTopic } from './notes.ts'
 import { PARTITIONS_PER_TOPIC } from './records.ts'
-import { isUserTopic } from './states.ts'
+import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
 
-export type LeaderPorts = Pick<ReadPorts, 'kafka' | 'backup' | 'clock'>
+export type LeaderPorts = Pick<CreateBackupPorts, 'kafka' | 'backup' | 'clock'>
 
 /** The offsets that one log had. Of a restored topic, kdr knows only the sum, so one extent has all its logs. */
 interface EarlierExtent {
@@ -21,25 +25,36 @@ interface EarlierExtent {
   readonly end: number
 }
 
-export interface EarlierTopic {
+interface EarlierTopic {
   readonly name: string
   readonly id: string | null
   readonly extents: readonly EarlierExtent[]
 }
 
+/** How far the logs once reached, and the backup that has those records. */
+export interface EarlierLogs {
+  readonly backup: BackupManifest
+  readonly topics: readonly EarlierTopic[]
+  /** Set if a restore has written these logs. Their offsets may then differ from those of the backup. */
+  readonly isRestored?: true
+}
+
+/** Of a log that did not answer, a backup knows only the earlier end. */
+const getLogStart = ({ logStart, gaps }: PartitionBackup): number => (gaps.some(isPostponedGap) ? 0 : Number(logStart))
+
 /** Lists the topics of the users that had records at the time of this backup. */
 export const listBackedUpTopics = ({ partitions }: ArchiveManifest): readonly EarlierTopic[] => {
-  const filled = partitions.filter(({ logStart, end }) => Number(end) > Number(logStart))
+  const filled = partitions.filter((row) => Number(row.end) > getLogStart(row))
   return Array.from(
     groupBy(filled, ({ topic }) => topic),
     ([name, rows]) => ({
       name,
       id: rows[0]?.topicId ?? null,
-      extents: rows.map(({ topic, partition, leaderEpoch, logStart, end, gaps }) => ({
+      extents: rows.map((row) => ({
         // A gap may mean that the leader changed during the backup. The epoch then says nothing about the end.
-        logs: [{ topic, partition, epoch: gaps.length === 0 ? leaderEpoch : -1 }],
-        start: Number(logStart),
-        end: Number(end),
+        logs: [{ topic: name, partition: row.partition, epoch: row.gaps.length === 0 ? row.leaderEpoch : -1 }],
+        start: getLogStart(row),
+        end: Number(row.end),
       })),
     }),
   ).filter(({ name }) => isUserTopic(name))
@@ -70,11 +85,19 @@ const readKeptEnds = async ({ kafka }: LeaderPorts, logs: EarlierExtent['logs'],
   return ends
 }
 
+/** A topic as the leaders have it now. Of each extent, only the offsets before `kept` are left. */
+interface ComparedTopic extends EarlierTopic {
+  readonly extents: readonly (EarlierExtent & { readonly kept: number })[]
+  readonly unread: readonly string[]
+}
+
+const hasShrunk = ({ extents }: ComparedTopic): boolean => extents.some(({ kept, end }) => kept < end)
+
 /** Returns the topics that have shrunk, or that have a log whose end kdr could not read. */
 const listSuspects = async (ports: LeaderPorts, topics: readonly EarlierTopic[], signal: AbortSignal) => {
   const allLogs = topics.flatMap(({ extents }) => extents.flatMap(({ logs }) => logs))
   const ends = await readKeptEnds(ports, allLogs, signal)
-  return topics.flatMap((earlier) => {
+  const compared = topics.map((topic): ComparedTopic => {
     const unread: string[] = []
     const getEnd = (log: TopicPartition): number => {
       const end = ends.get(log)
@@ -82,38 +105,27 @@ const listSuspects = async (ports: LeaderPorts, topics: readonly EarlierTopic[],
       unread.push(`the log end offset of ${formatPartition(log)} could not be read: ${end?.why ?? 'no answer'}`)
       return Number.POSITIVE_INFINITY
     }
-    const short = earlier.extents.flatMap(({ logs, start, end }) => {
-      const kept = sumBy(logs, getEnd)
-      return kept < end ? { logs, kept, lost: end - Math.max(start, kept) } : []
-    })
-    if (short.length + unread.length === 0) return []
-    const topic: ShrunkenTopic = {
-      name: earlier.name,
-      id: earlier.id,
-      lost: sumBy(short, ({ lost }) => lost),
-      partitions: short
-        .sort((one, other) => other.lost - one.lost)
-        .flatMap(({ logs }) => (logs.length === 1 ? logs.map(({ partition }) => partition) : []))
-        .slice(0, PARTITIONS_PER_TOPIC),
-      isEmptied: short.filter(({ kept }) => kept === 0).length === earlier.extents.length,
-    }
-    return { earlier, topic, unread }
+    const extents = topic.extents.map((extent) => ({ ...extent, kept: sumBy(extent.logs, getEnd) }))
+    return { ...topic, extents, unread }
   })
+  return compared.filter((topic) => hasShrunk(topic) || topic.unread.length > 0)
 }
 
 /** A new leader needs a moment until its high watermark is current. */
 const SECOND_READ_DELAY_MS = 250
 
-/** Compares the topics that still have their earlier ids. Only a second read confirms a loss. Throws Kafka's errors. */
-export const readShrunkenTopics = async (
+/** Compares the topics that still have their earlier ids. Only a second read confirms a loss. */
+const confirmSuspects = async (
   ports: LeaderPorts,
-  table: PartitionTable,
+  present: ClusterIds['topics'],
   earlier: readonly EarlierTopic[],
   signal: AbortSignal,
-): Promise<{ readonly shrunken: readonly ShrunkenTopic[]; readonly unread: readonly string[] }> => {
-  const same = earlier.filter(({ name, id }) => table.topic(name)?.id === id && table.topic(name)?.isLoading !== true)
-  const suspects = (await listSuspects(ports, same, signal)).map((suspect) => suspect.earlier)
-  if (suspects.length === 0) return { shrunken: [], unread: [] }
+): Promise<readonly ComparedTopic[]> => {
+  const ids = new Map(present.map(({ name, id }) => [name, id]))
+  // An upgrade gives old topics their first ids.
+  const same = earlier.filter(({ name, id }) => ids.has(name) && (id === null || ids.get(name) === id))
+  const suspects = await listSuspects(ports, same, signal)
+  if (suspects.length === 0) return []
 
   await ports.clock.sleep(SECOND_READ_DELAY_MS, signal)
   const second = await listSuspects(ports, suspects, signal)
@@ -121,12 +133,61 @@ export const readShrunkenTopics = async (
   const names = suspects.map(({ name }) => name)
   const { topics, missing } = await ports.backup.topics(names, signal)
   const replaced = new Set([
-    ...topics.flatMap(({ name, id }) => (id === table.topic(name)?.id ? [] : name)),
+    ...topics.flatMap(({ name, id }) => (id === ids.get(name) ? [] : name)),
     ...missing.flatMap(({ topic, error }) => (error === 'UNKNOWN_TOPIC_OR_PARTITION' ? topic : [])),
   ])
-  const confirmed = second.filter(({ topic }) => !replaced.has(topic.name))
+  return second.filter(({ name }) => !replaced.has(name))
+}
+
+/** Compaction and transactions leave offsets without records, so offsets count only if the backup shows no records. */
+const weighTopic = ({ name, id, extents }: ComparedTopic, stored: readonly StoredPartition[]): ShrunkenTopic => {
+  const storedLogs = new Map(stored.map((log) => [log.partition, log]))
+  const weights = extents.map(({ logs, start, end, kept }) => {
+    const partition = logs.length === 1 ? logs[0]?.partition : undefined
+    const log = storedLogs.get(partition ?? -1)
+    const firstLost = Math.min(end, Math.max(start, kept))
+    const countBefore = (to: number) => (log === undefined ? to - start : countRecordsBetween(log, start, to))
+    const had = countBefore(end)
+    return { partition, lost: end - firstLost, had, gone: had - countBefore(firstLost) }
+  })
+  const sum = (key: 'lost' | 'had' | 'gone') => sumBy(weights, (weight) => weight[key])
+  if (sum('had') === 0 && stored.length > 0) return weighTopic({ name, id, extents, unread: [] }, [])
   return {
-    shrunken: confirmed.flatMap(({ topic }) => (topic.lost > 0 ? topic : [])),
-    unread: confirmed.flatMap(({ unread }) => unread),
+    name,
+    id,
+    lost: sum('lost'),
+    partitions: weights
+      .filter(({ lost }) => lost > 0)
+      .sort((one, other) => other.lost - one.lost)
+      .flatMap(({ partition }) => partition ?? [])
+      .slice(0, PARTITIONS_PER_TOPIC),
+    isEmptied: extents.every(({ kept }) => kept === 0),
+    records: { had: sum('had'), gone: sum('gone') },
+  }
+}
+
+/** Opens the manifests of a chain. A damaged chain has none, so it shows neither counts nor returned records. */
+export const openChainUnlessDamaged = (store: BackupStoreReader, { name }: BackupManifest, signal: AbortSignal) =>
+  openBackupChain(store, name, null, signal).catch((error: unknown) =>
+    isFileError(error) ? [] : Promise.reject(error),
+  )
+
+/** Measures what the `present` topics have lost under their old ids. Throws the errors of Kafka and the store. */
+export const measureTruncation = async (
+  ports: LeaderPorts & { readonly store: BackupStoreReader },
+  present: ClusterIds['topics'],
+  { backup, topics: earlier, isRestored }: EarlierLogs,
+  signal: AbortSignal,
+) => {
+  const suspects = await confirmSuspects(ports, present, earlier, signal)
+  const shrunken = suspects.filter(hasShrunk)
+  const chain = shrunken.length === 0 ? [] : await openChainUnlessDamaged(ports.store, backup, signal)
+  const counted = isRestored ? [] : shrunken.map(({ name }) => name)
+  const stored = groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
+  const topics = shrunken.map((topic) => weighTopic(topic, stored.get(topic.name) ?? []))
+  return {
+    truncation: { backup: getOriginal(backup).name, filled: earlier.length, topics },
+    chain,
+    unread: suspects.flatMap(({ unread }) => unread),
   }
 }

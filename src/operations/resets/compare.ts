@@ -2,17 +2,25 @@
 import { areContainerAddresses } from '../../backup/choose/candidates.ts'
 import { openBackupChain } from '../../backup/read/chain.ts'
 import type { BackupListing } from '../../backup/read/links.ts'
+import { readManifestPair } from '../../backup/read/read-archive.ts'
+import { countNewRecords } from '../../backup/resets/count-records.ts'
 import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
-import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
+import {
+  findTruncations,
+  selectLargestLosses,
+  type Truncation,
+  type TruncationSearch,
+} from '../../backup/resets/find-truncations.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset } from '../../backup/resets/noted-losses.ts'
-import type { ClosingReason } from '../../backup/resets/notes.ts'
+import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
 import { hasBackedUpRecords } from '../../backup/resets/records.ts'
 import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
-import { sumBy } from '../../collections.ts'
+import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { countLostByTopic } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
-import { onKdrError, unlessAborted } from '../../errors.ts'
+import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
 import type { ClusterReset, SmallLoss } from '../../judgement/store-evidence.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
@@ -27,7 +35,7 @@ import type { DiagnosisPorts, StoreAccess } from '../ports.ts'
 import type { World } from '../world.ts'
 
 /** A cluster and its backup store, with what this machine knows about them. */
-export interface ResetTarget {
+export interface ResetTarget extends Pick<TruncationSearch, 'uncompared'> {
   readonly world: World
   readonly access: StoreAccess
   readonly ports: DiagnosisPorts
@@ -132,30 +140,68 @@ const findRemainder = async (
   return lacks ? { lacks } : {}
 }
 
+/** Waits for a number that only the advice needs. A loss is reported even if kdr cannot count it. */
+const tryCount = ({ signal, interrupt }: ResetContext, counting: Promise<number | null>): Promise<number | null> =>
+  raceAbort(counting, signal).catch(unlessAborted(interrupt, () => null))
+
+const countBackedUpRecords = async ({ store, signal }: ResetContext, backup: EarlierState): Promise<number> => {
+  const chain = await openBackupChain(store, backup.name, null, signal)
+  return sumBy(listStoredPartitions(chain, listUserTopics(backup)), ({ records }) => records)
+}
+
+/** Counts the records that the users' topics would lose if this backup replaced them. */
+const countRecordsSince = (context: ResetContext, backup: string, shrunken: readonly ShrunkenTopic[]) => {
+  const { world, store, table, signal } = context
+  const counting = readManifestPair(store, backup, signal).then(({ manifest }) =>
+    countNewRecords(world.ports.kafka, table, manifest, shrunken, signal),
+  )
+  return tryCount(context, counting)
+}
+
 const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<ClusterReset | null> => {
   const { present, signal } = context
   const pair = await context.ports.findPair(context.world.name)
   const { before } = found
-  const reset: ClusterReset = {
-    source: `${before.kind === 'backup' ? 'backup' : 'the saved state'} ${before.name}`,
+  // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
+  const remainder = await raceAbort(findRemainder(context, found, pair), signal).catch(
+    unlessAborted(context.interrupt, () => ({})),
+  )
+  if (remainder === null) return null
+
+  const isBackup = before.kind === 'backup'
+  return {
+    source: `${isBackup ? 'backup' : 'the saved state'} ${before.name}`,
     name: before.name,
-    backup: before.kind === 'backup' ? before.name : null,
+    backup: isBackup ? before.name : null,
     formerClusterId: before.clusterId === present.clusterId ? null : before.clusterId,
     topics: listUserTopics(before),
     hasTopics: listUserTopics(present).length > 0,
     isInPair: pair !== null,
+    records: isBackup ? await tryCount(context, countBackedUpRecords(context, before)) : null,
+    newRecords: isBackup ? await countRecordsSince(context, before.name, []) : null,
+    ...remainder,
   }
-  // The store has shown a reset. It stays open if kdr cannot find out whether it was undone.
-  return raceAbort(findRemainder(context, found, pair), signal).then(
-    (remainder) => remainder && { ...reset, ...remainder },
-    unlessAborted(context.interrupt, () => reset),
-  )
+}
+
+/** Returns when a recovery can have counted this loss, and not an earlier or a later loss of the same logs. */
+const findRecoveryPeriod = ({ truncation, lastSeenAt, clusterId }: ResetNote, notes: readonly ResetNote[]) => {
+  const partitions = new Map(truncation?.topics.map((topic) => [topic.name, topic.partitions]))
+  const sharesLog = (topic: ShrunkenTopic) => topic.partitions.some((one) => partitions.get(topic.name)?.includes(one))
+  const others = notes.filter((note) => note.clusterId === clusterId && note.truncation?.topics.some(sharesLog))
+  return {
+    since: lastSeenAt,
+    begunAfter: Math.max(
+      ...others.filter((note) => note.lastSeenAt < lastSeenAt).map(({ at }) => Math.min(at, lastSeenAt)),
+    ),
+    begunBefore: Math.min(...others.map((note) => note.lastSeenAt).filter((at) => at > lastSeenAt)),
+  }
 }
 
 /** Returns why a truncation needs no report, or null if it needs one. */
 const findClosingReason = async (
   context: ResetContext,
   { note, state, lacking, isDisplaced }: Truncation,
+  notes: readonly ResetNote[],
   pair: PairSettings | null,
 ): Promise<ClosingReason | null> => {
   const { world } = context
@@ -164,14 +210,22 @@ const findClosingReason = async (
   if (isDisplaced) return 'explained'
   const isExplained = (runs: RunStore): boolean => {
     if (hasRestoringRun(runs, context, note, pair, note.at)) return true
-    const counted = countLostByTopic(runs, world.name, note.lastSeenAt)
+    const counted = countLostByTopic(runs, world.name, findRecoveryPeriod(note, notes))
     return lacking.every(({ name, lost }) => lost <= (counted.get(name) ?? 0))
   }
   if (isExplained((await context.ports.openLocalState()).store)) return 'explained'
   return isExplained((await context.ports.readRuns()).store) ? 'explained' : null
 }
 
-const toTruncationReset = ({ backup: { name }, lacking }: Truncation, isInPair: boolean): ClusterReset => ({
+/** Returns the most records that these topics can have lost. Not every lost offset had a record. */
+const sumLostRecords = (topics: readonly ShrunkenTopic[]): number =>
+  sumBy(topics, ({ lost, records }) => Math.min(lost, records?.had ?? lost))
+
+const toTruncationReset = async (
+  context: ResetContext,
+  { backup: { name }, lacking }: Truncation,
+  isInPair: boolean,
+): Promise<ClusterReset> => ({
   source: `backup ${name}`,
   name,
   backup: name,
@@ -180,13 +234,26 @@ const toTruncationReset = ({ backup: { name }, lacking }: Truncation, isInPair: 
   hasTopics: true,
   isInPair,
   logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
+  records: sumLostRecords(lacking),
+  newRecords: await countRecordsSince(context, name, lacking),
 })
 
-/** Describes a truncation as a small loss, without the topics that were deleted since. */
-const toSmallLoss = ({ table }: ResetContext, { backup, lacking }: Truncation): SmallLoss[] => {
-  const topics = lacking.filter(({ name, id }) => table.topic(name)?.id === id)
-  const records = sumBy(topics, ({ lost }) => lost)
-  return records === 0 ? [] : [{ backup: backup.name, topics: topics.map(({ name }) => name), records }]
+/** Sums up the open losses that are no reset, without the topics that were deleted since. */
+const toSmallLoss = async (context: ResetContext, open: readonly Truncation[]): Promise<SmallLoss | null> => {
+  const losses = [...groupBy(open, ({ backup }) => backup.name)].flatMap(([backup, same]) => {
+    const topics = same.flatMap(({ lacking }) => lacking).filter(({ name, id }) => context.table.topic(name)?.id === id)
+    return topics.length === 0 || same.some(isOpenReset) ? [] : { backup, topics: selectLargestLosses(topics) }
+  })
+  const last = losses.at(-1)
+  if (last === undefined) return null
+  const topics = losses.flatMap((loss) => loss.topics)
+  return {
+    backup: last.backup,
+    earlierBackups: losses.slice(0, -1).map(({ backup }) => backup),
+    topics: unique(topics.map(({ name }) => name)),
+    records: sumLostRecords(topics),
+    newRecords: await countRecordsSince(context, last.backup, last.topics),
+  }
 }
 
 /**
@@ -199,18 +266,20 @@ export const compareTopics = async (context: ResetContext) => {
   const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
   const search = await raceAbort(findReset(store, listing, request, signal), signal)
   const withNewIds = search.found && (await judgeNewIds(context, search.found))
-  if (withNewIds !== null)
-    return { ...search, hasNewIds: true, reset: withNewIds, smallLoss: null, truncations: [], unread: null }
 
   const cluster = { ports: world.ports, clusterId: present.clusterId }
   const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
-  const { truncations: all, unread } = await raceAbort(finding, signal)
+  const { truncations: all, unread } = await raceAbort(finding, signal).catch((error: unknown) =>
+    withNewIds === null ? Promise.reject(error) : { truncations: [], unread: errorMessage(error) },
+  )
+  const notes = [...search.notes, ...all.map(({ note }) => note)]
   const pair = all.length === 0 ? null : await context.ports.findPair(context.world.name)
   const truncations = await Promise.all(
-    all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, pair) })),
+    all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, notes, pair) })),
   )
   const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
-  const [reset = null] = open.filter(isOpenReset).map((one) => toTruncationReset(one, pair !== null))
-  const smallLoss = open.flatMap((one) => toSmallLoss(context, one)).at(-1) ?? null
-  return { ...search, hasNewIds: false, reset, smallLoss, truncations, unread }
+  const [withOldIds = null] = open.filter(isOpenReset)
+  const reset = withNewIds ?? (withOldIds && (await toTruncationReset(context, withOldIds, pair !== null)))
+  const smallLoss = await toSmallLoss(context, open)
+  return { ...search, hasNewIds: withNewIds !== null, reset, smallLoss, truncations, unread }
 }

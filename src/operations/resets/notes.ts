@@ -92,7 +92,7 @@ export const noteLosses = (
   target: ResetTarget,
   occasion: Occasion,
   signal: AbortSignal,
-): Promise<Pick<Comparison, 'reset' | 'smallLoss'>> =>
+): Promise<Pick<Comparison, 'reset' | 'smallLoss' | 'unread'>> =>
   target.access.withoutOutageWait().use(async (store) => {
     const { clock, kafka } = target.world.ports
     const at = clock.now()

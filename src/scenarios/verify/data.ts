@@ -21,7 +21,7 @@ export const checkData = ({ survey: now, store }: ClusterFindings): readonly Gra
     },
     store && {
       id: 'stored-data',
-      title: 'The backup store shows no reset and no lost schema',
+      title: 'The backup store shows no lost record or schema',
       source: 'backup store',
       ...checkStoredData(store),
     },

@@ -3,7 +3,6 @@
 import { expect, it, vi } from 'vitest'
 import { withRebuildOmissions } from '../../../src/backup/choose/omissions.ts'
 import { chooseRebuildBackup } from '../../../src/backup/choose/rebuild.ts'
-import type { ProtectSetup } from '../../../src/backup/protect/status.ts'
 import { openBackupChain } from '../../../src/backup/read/chain.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
@@ -16,7 +15,6 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { toStoreSources } from '../data-recovery-setup.ts'
 import { getDisasters } from '../disasters.ts'
-import { truncate } from '../lost-data-setup.ts'
 import { recreateTopics, startProtect } from '../protect-setup.ts'
 import {
   backUpSimulation,
@@ -111,7 +109,7 @@ it.each<[string, boolean, (older: string) => Flags]>([
 it('stays paused after a trial, a restore of some topics and a saved copy, and continues after a whole restore', async () => {
   const { simulation, store, protect, findLatest, restore } = await stage()
   const latest = await findLatest()
-  await simulation.write.restore.deleteTopics(['orders', 'people', 'late'], NO_ABORT)
+  await simulation.write.restore.deleteTopics(['orders', 'people', 'late', 'empty'], NO_ABORT)
   for (const flags of [{ topicPrefix: 'trial.', groups: false }, { topics: ['orders'] }]) {
     await restore({ ...MAPPED, ...flags })
     expect(await protect.round()).toMatch(/^paused/)
@@ -206,24 +204,3 @@ it('continues after a second run, which leaves a topic alone that the first has 
   expect(await rebuild(flags)).toMatchObject({ outcome: 'recovered', backups: [{ state: 'allowed' }] })
   expect(await protect.round()).toBeNull()
 })
-
-it.each([true, false])(
-  'notes a truncation before its next backup, and pauses only for a reset (%s)',
-  async (isReset) => {
-    const simulation = await openSourceCluster()
-    const noteLosses = vi.fn<NonNullable<ProtectSetup['noteLosses']>>().mockResolvedValue(null)
-    const { round, status } = startProtect(simulation, createMemoryStore(), { noteLosses })
-    await round()
-    await produceSampleRecords(simulation, 'orders', 0, 100, 10, 10)
-    await round()
-    expect(noteLosses).not.toHaveBeenCalled()
-
-    truncate(simulation, ['orders'], 100)
-    if (isReset) noteLosses.mockResolvedValueOnce({ backup: status.moment?.backup ?? null, text: 'records are gone' })
-    await round()
-    await round()
-    expect(noteLosses).toHaveBeenCalledOnce()
-    expect([status.state === 'paused', status.reset !== null]).toEqual([isReset, isReset])
-    expect([await round(minutes(1)), status.reset]).toEqual([null, null])
-  },
-)

@@ -50,8 +50,8 @@ it('writes no continuous backup for an idle cluster, but one after each new reco
 
 it('pauses continuous backups while the cluster is empty or half restored, also after a restart, and continues after the restore', async () => {
   const { simulation, store, protect, types } = await open()
-  await recreateTopics(simulation, { orders: 3, people: 1 })
-  expect(await protect.round()).toMatch(/^paused.*lost 2 of 2 topics/)
+  await recreateTopics(simulation, { orders: 3, people: 1, empty: 2 })
+  expect(await protect.round()).toMatch(/^paused.*no topic has kept its old id/)
   for (const partition of [0, 1, 2])
     await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
   const restarted = startProtect(simulation, store)
@@ -73,7 +73,7 @@ it('kdr protect backs up the already restored topics to a separate folder during
     const chain = await openBackupChain(folder, (await findBackup(folder, 'latest', NO_ABORT)).name, null, NO_ABORT)
     return ['orders', 'people'].map((topic) => sumBy(listStoredPartitions(chain, [topic]), ({ records }) => records))
   }
-  await recreateTopics(simulation, { orders: 3, people: 1 })
+  await recreateTopics(simulation, { orders: 3, people: 1, empty: 2 })
   await produceSampleRecords(simulation, 'people', 0, 0, 3, 3)
   expect(await countStored()).toBeNull()
 
@@ -94,7 +94,7 @@ it("kdr protect keeps the separate backup that it made during a rebuild if the c
   }
   const { simulation, store, protect, write } = await open({ withFolder })
   const rebuild = async () => {
-    await recreateTopics(simulation, { orders: 3, people: 1 })
+    await recreateTopics(simulation, { orders: 3, people: 1, empty: 2 })
     for (const partition of [0, 1, 2])
       await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
   }
@@ -128,7 +128,7 @@ it("kdr protect keeps the separate backup that it made during a rebuild if the c
 
 it('kdr protect pauses its backups when the topics were recreated empty, and continues once the operator has made a backup by hand', async () => {
   const { simulation, store, protect } = await open()
-  await recreateTopics(simulation, { orders: 3, people: 1 })
+  await recreateTopics(simulation, { orders: 3, people: 1, empty: 2 })
   expect(await protect.round()).toMatch(/^paused/)
   await backUpSimulation(simulation, store)
   expect(await protect.round()).toBeNull()

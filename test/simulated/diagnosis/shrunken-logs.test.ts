@@ -79,6 +79,76 @@ describe('most topics have shrunk', () => {
   })
 })
 
+describe('every topic has lost its tail', () => {
+  const restoreLatest = (prefix: string, topic = 'orders') =>
+    `backup restore latest all --topic ${topic} --topic-prefix ${prefix}. --allow change`
+
+  it('is no reset, and stays visible for days until it is accepted', async () => {
+    const { run, cluster, backUp, prune, isStored } = await stageCluster(openCommandLine(), {
+      begins: Date.now() - days(5),
+    })
+    const backup = await backUp()
+    truncate(cluster, TOPICS, 2)
+    await createTopics(cluster, ['later'])
+    await produce(cluster, [...TOPICS, 'later'], 'x', 'y')
+    expect((await run(0, 'backup create')).text).toContain('has lost up to 3 backed-up records')
+    await cluster.ports.clock.sleep(days(3))
+    await backUp()
+    await prune()
+
+    const { text } = await run(1, 'diagnose --check', 'other')
+    expect(text).toMatch(/Lost: up to 3 .*3 lost records.*6 newer records.*--topic-prefix.*--accept-reset/)
+    expect(text).not.toContain('recreate')
+    expect((await run(0, 'readiness --format prometheus')).out).toContain('kdr_lost_records{cluster="prod"} 3')
+    expect((await run(20, restoreLatest('open'))).text).toContain(backup)
+    expect(readValues(cluster, 'open.orders')).toEqual([...'abxy'])
+    await run(0, restoreLatest('open', 'later'))
+    await run(0, `${/kdr (backup restore .*? restored\.)/.exec(text)?.[1]} --allow change`)
+    expect(readValues(cluster, 'restored.orders')).toEqual([...'abc'])
+
+    await run(0, 'assess --accept-reset')
+    for (const command of ['diagnose --check', 'verify system', restoreLatest('accepted')]) await run(0, command)
+    await prune()
+    expect(isStored(backup)).toBe(false)
+  })
+
+  it('is judged by itself each time, and hides no later reset', async () => {
+    const { run, cluster, backup, backUp } = await stage()
+    truncate(cluster, TOPICS, 2)
+    await backUp()
+    truncate(cluster, TOPICS, 1)
+    const last = await backUp()
+    expect((await run(0, 'diagnose')).text).toMatch(new RegExp(`Lost: up to 6 .*${backup}`))
+
+    truncate(cluster, TOPICS, 0)
+    await produce(cluster, TOPICS, ...'xyz')
+    const advice = `3 lost records.*9 newer records.*recover topic TOPIC --backup ${last}.*recreate`
+    expect((await run(7, 'diagnose')).text).toMatch(new RegExp(`Lost: up to 6 .*${advice}`))
+  })
+
+  it('is not excused by a recovery that has counted a later loss', async () => {
+    const { run, kdr, cluster, backup, backUp } = await stage()
+    truncate(cluster, TOPICS, 2)
+    await backUp()
+    for (const broker of [1, 2, 3]) await cluster.faults.inject('kill-broker', { broker }, NO_ABORT)
+    await cluster.ports.clock.sleep(60_000)
+    truncate(cluster, TOPICS, 1)
+    expect((await kdr(`recover ${GRANTS}`)).text).toMatch(/Loss: at least 3 records/)
+    expect((await run(1, 'diagnose --check')).text).toMatch(new RegExp(`Lost: up to 3 .*${backup}`))
+  })
+
+  it('is a reset if retention had left little more than that tail', async () => {
+    const { run, cluster, backUp } = await stage()
+    await cluster.write.restore.deleteRecords(
+      TOPICS.map((topic) => ({ topic, partition: 0, before: 2n })),
+      NO_ABORT,
+    )
+    await backUp(' --incremental')
+    truncate(cluster, TOPICS, 2)
+    await run(7, 'diagnose')
+  })
+})
+
 describe('one topic has shrunk', () => {
   it.each(['assess --accept-reset', `recover topic orders --backup BACKUP ${GRANTS}`])(
     'is a line, and keeps its chain until kdr %s',
@@ -88,7 +158,7 @@ describe('one topic has shrunk', () => {
       await produce(cluster, TOPICS, 'new')
       await backUp()
       for (const command of ['diagnose --check', 'recover', 'verify system'])
-        expect((await run(0, command)).text).toContain(`kdr assess --against ${backup}`)
+        expect((await run(command === 'recover' ? 0 : 1, command)).text).toContain(`kdr assess --against ${backup}`)
       expect((await prune()).text).toContain('it has records of orders that the cluster has lost')
 
       await run(0, wayOut.replace('BACKUP', backup))

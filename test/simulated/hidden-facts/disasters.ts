@@ -128,6 +128,8 @@ const RESET: ClusterReset = {
   topics: ['orders'],
   hasTopics: false,
   isInPair: false,
+  records: 3,
+  newRecords: 0,
 }
 const LOST_SCHEMAS = { backup: 'b', versions: [{ subject: 'lost', version: 1, id: 99, deleted: false }] }
 

@@ -60,7 +60,7 @@ export const spec = defineCommand({
     ...STORE_FLAG,
     '--overwrite': 'with --save: replace an existing file',
     '--accept-reset': {
-      help: 'record in the store that this cluster was emptied or replaced on purpose',
+      help: 'record in the store that you accept a reset or the lost records of this cluster',
       conflicts: 'save',
     },
     ...CLUSTER_FLAGS,
@@ -318,7 +318,7 @@ const acceptReset = async (invocation: AssessInvocation): Promise<ExitName> => {
     const before = reset?.name ?? smallLoss?.backup ?? null
     const text =
       before === null
-        ? `Nothing to accept: ${chosen.where} shows no open reset of ${world.name}.`
+        ? `Nothing to accept: ${chosen.where} shows no open reset or loss of ${world.name}.`
         : advise`Accepted: kdr no longer expects ${world.name} to have the data of ${reset?.source ?? `backup ${before}`}.
             To list the records, ACLs, users and settings that stay missing: ${kdr('assess', '--against', before)}`
     if (terminal.format === 'json') terminal.json({ schema: 'kdr/reset-accepted/1', cluster: world.name, before })

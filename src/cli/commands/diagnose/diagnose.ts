@@ -175,9 +175,13 @@ export const endDiagnosedIncident = async (
     ? null
     : (await import('../../run/incident.ts')).endIncident(invocation, runs, survey, serverDiagnosis)
 
-export const getDiagnosisExit = ({ diagnosis: { verdict }, clients }: DiagnosisView, isCheck = false): ExitName => {
+export const getDiagnosisExit = (
+  { diagnosis: { verdict, lostRecords }, clients }: DiagnosisView,
+  isCheck = false,
+): ExitName => {
   if (verdict === 'unknown') return 'unknown'
-  return isCheck && (verdict !== 'healthy' || clients.findings.some(needsRepair)) ? 'failed' : 'ok'
+  const isBroken = verdict !== 'healthy' || lostRecords !== undefined || clients.findings.some(needsRepair)
+  return isCheck && isBroken ? 'failed' : 'ok'
 }
 
 const diagnose = async (

@@ -23,7 +23,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import { firstTimeOnly, retry } from '../../../ports/retry.ts'
 import { measureMirrorLag } from '../../../survey/mirror/pair-state.ts'
 import { formatInstant, type Millis, seconds } from '../../../units.ts'
-import { formatPrometheusText, RESET_METRIC_HELP } from '../readiness/metrics.ts'
+import { formatPrometheusText, LOST_METRIC_HELP, RESET_METRIC_HELP } from '../readiness/metrics.ts'
 
 interface ProtectServerSetup {
   readonly cluster: string
@@ -120,6 +120,7 @@ const formatMetrics = (setup: ProtectServerSetup): string => {
       sample(Math.floor((status.verifiedAt ?? 0) / 1000)),
     ),
     metric('reset_open', RESET_METRIC_HELP, sample(status.reset !== null)),
+    metric('lost_records', LOST_METRIC_HELP, sample(status.lostRecords)),
     metric('may_delete', '1 if this process has the grant to delete, else 0.', sample(mayDelete)),
     metric('backups_total', 'Backups that this process has closed.', sample(status.counts.backups)),
     metric('merges_total', 'Merged archives that this process has written.', sample(status.counts.merges)),

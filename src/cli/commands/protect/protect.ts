@@ -289,9 +289,16 @@ const protectWorld = async (
           const folder = await openBackupStore({ where, settings: chosen.settings }, { create: true })
           return use(folder).finally(() => folder.close())
         },
-        noteLosses: async (signal) => {
-          const reset = (await tryNoteLosses(toResetTarget({ invocation, world, chosen }), 'check', signal))?.reset
-          return reset && { backup: reset.backup, text: describeReset(reset) }
+        noteLosses: async (signal, uncompared) => {
+          const target = { ...toResetTarget({ invocation, world, chosen }), uncompared }
+          const found = await tryNoteLosses(target, 'check', signal)
+          if (found === null) return null
+          const { reset, smallLoss, unread } = found
+          return {
+            reset: reset && describeReset(reset),
+            lostRecords: smallLoss?.records ?? 0,
+            isComplete: unread === null,
+          }
         },
         resumeCommand: kdr('backup', 'create'),
       }

@@ -3,6 +3,7 @@
 //
 // A value that kdr could not read is left out, and the metric `kdr_unseen` names it, so that an alert fires for that
 // too.
+
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { compact } from '../../../collections.ts'
@@ -10,6 +11,7 @@ import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
 import { getBrokerStatus } from '../../../judgement/brokers/status.ts'
 import type { ReadinessFacts } from '../../../judgement/readiness/check.ts'
 import type { ReadinessResult } from '../../../judgement/readiness/readiness.ts'
+import type { TopicComparison } from '../../../judgement/store-evidence.ts'
 import type { GroupProgress } from '../../../model/contents.ts'
 import { type Known, valueForDisplay } from '../../../model/known.ts'
 import { getEffectiveMinIsr } from '../../../model/partitions.ts'
@@ -65,11 +67,13 @@ interface MetricsInput {
   readonly facts: ReadinessFacts
   readonly judged: readonly ReadinessResult[]
   readonly groups: Known<readonly GroupProgress[]>
-  /** Whether a reset is open. Omitted without a store, or if kdr could not compare the cluster with it. */
-  readonly isResetOpen?: boolean | undefined
+  /** The open losses. Omitted without a store, or if kdr could not compare the cluster with it. */
+  readonly losses?: TopicComparison | undefined
 }
 
 export const RESET_METRIC_HELP = '1 while the cluster has a reset that is neither restored nor accepted, else 0.'
+export const LOST_METRIC_HELP =
+  'Backed-up records that the cluster has lost without a reset, until they are restored, counted or accepted.'
 
 const toUnixSeconds = (at: number): number => Math.floor(at / 1000)
 
@@ -101,7 +105,7 @@ export const buildReadinessMetrics = ({
   facts,
   judged,
   groups,
-  isResetOpen,
+  losses,
 }: MetricsInput): readonly GaugeMetric[] => {
   const { survey, backups, drills, drillsUnseen } = facts
   const pair = facts.pair?.known ? facts.pair.value : null
@@ -186,7 +190,12 @@ export const buildReadinessMetrics = ({
     {
       name: 'kdr_reset_open',
       help: RESET_METRIC_HELP,
-      samples: isResetOpen === undefined ? [] : toSamples(Number(isResetOpen)),
+      samples: toSamples(losses && Number(losses.reset !== null)),
+    },
+    {
+      name: 'kdr_lost_records',
+      help: LOST_METRIC_HELP,
+      samples: toSamples(losses && (losses.smallLoss?.records ?? 0)),
     },
     {
       name: 'kdr_drill_timestamp_seconds',

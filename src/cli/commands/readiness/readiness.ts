@@ -404,10 +404,8 @@ const publishMetrics = async (invocation: ReadinessInvocation): Promise<ExitName
       const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
         readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
       )
-      const isResetOpen = facts.store?.topics.known ? facts.store.topics.value.reset !== null : undefined
-      const lines = formatPrometheusText(
-        buildReadinessMetrics({ cluster, facts, judged: results, groups, isResetOpen }),
-      )
+      const losses = facts.store?.topics.known ? facts.store.topics.value : undefined
+      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged: results, groups, losses }))
       return `${lines.map((line) => terminal.redact(line)).join('\n')}\n`
     })
 

@@ -159,12 +159,20 @@ describe('continuous backup when it starts a new backup chain', () => {
     expect(listFulls()).toHaveLength(2)
   })
 
-  it('refuses to start a new chain if the cluster has just lost most of its topics', async () => {
+  it('refuses to start a new chain if the cluster has just lost all its topics', async () => {
+    const { kdr, write, listFulls } = await start({ keepDays: 1 })
+    await write(days(1))
+    kdr.cluster.topics.clear()
+    await expect(kdr.renew()).rejects.toThrow('no topic has kept its old id')
+    expect(listFulls()).toHaveLength(1)
+  })
+
+  it('starts a new chain although most topics were just deleted', async () => {
     const { kdr, write, listFulls } = await start({ keepDays: 1 })
     await write(days(1))
     for (const topic of ['jobs', 'users']) kdr.cluster.topics.delete(topic)
-    await expect(kdr.renew()).rejects.toThrow('lost 2 of 3 topics')
-    expect(listFulls()).toHaveLength(1)
+    await kdr.renew()
+    expect(listFulls()).toHaveLength(2)
   })
 
   it('keeps the old chain if it has the last copy of a topic, and prints the command that deletes it', async () => {

@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest'
-import { describeClusterLoss, isSameRebuild, measureCluster } from '../../../../src/backup/protect/lost-cluster.ts'
+import { isSameRebuild, measureCluster } from '../../../../src/backup/protect/lost-cluster.ts'
+import { describeNewIds } from '../../../../src/backup/protect/pause.ts'
 
 const measure = (id: string | null, end: bigint) =>
   measureCluster(
@@ -13,5 +14,5 @@ it.each([
   ['get other ids', 'old', 120n, true],
 ])('tells whether a cluster is lost if its topics %s', (_, id, end, isLost) => {
   const [before, now] = [measure(id, 100n), measure('new', end)]
-  expect([describeClusterLoss(before, now, true) !== null, !isSameRebuild(before, now)]).toEqual([isLost, isLost])
+  expect([describeNewIds(before, now, true) !== null, !isSameRebuild(before, now)]).toEqual([id !== null, isLost])
 })

@@ -137,8 +137,11 @@ const buildStorageAlerts = ({
           `${job(`${prefix}-backup`, `${prefix}-backup-full`)} or kdr_protect_restorable_timestamp_seconds${clusterSelector}`,
           `${job(`${prefix}-verify`)} or kdr_protect_verified_timestamp_seconds${clusterSelector}`,
         ]
-  const ofReadiness = usesKdrMetrics && seesBackups ? `kdr_reset_open${clusterSelector} or ` : ''
-  const reset = `max(${ofReadiness}kdr_protect_reset_open${clusterSelector})`
+  const buildLossQuery = (metric: string): string => {
+    const ofReadiness = usesKdrMetrics && seesBackups ? `kdr_${metric}${clusterSelector} or ` : ''
+    return `max(${ofReadiness}kdr_protect_${metric}${clusterSelector})`
+  }
+  const [reset, lost] = [buildLossQuery('reset_open'), buildLossQuery('lost_records')]
 
   return [
     {
@@ -165,6 +168,15 @@ const buildStorageAlerts = ({
       summary: 'Kafka has lost data that only a backup still has',
       next: kdr('diagnose'),
       panel: { title: 'Open reset', figure: reset, legend: 'reset', unit: 'short' },
+    },
+    {
+      name: 'KafkaRecordsLost',
+      severity: 'warning',
+      alert: `${lost} > 0`,
+      for: '1m',
+      summary: 'Kafka has lost up to {{ $value }} records that only a backup still has',
+      next: kdr('diagnose'),
+      panel: { title: 'Lost records', figure: lost, legend: 'records', unit: 'short' },
     },
     {
       name: 'KafkaBackupOld',

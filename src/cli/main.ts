@@ -1,5 +1,7 @@
 // The entry point: builds the command tree, runs one command, prints its error and sets the exit code.
+
 import { type Command, CommanderError } from 'commander'
+import { onThreadFailure } from '../backup/format/thread-pool.ts'
 import { pick } from '../collections.ts'
 import { EXIT_CODES, hasCode, usageError } from '../errors.ts'
 import { formatKdrCommand, spellCommands } from '../model/advice.ts'
@@ -102,6 +104,7 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
     }
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
     surviveHangUp(host, terminal.interactive)
+    onThreadFailure((text) => terminal?.err(`warning: ${text}`))
 
     const args = command.processedArgs.map(joinArgument)
     const invocation = { argv: argv.slice(2), args, options, globals, terminal, env: host.env, interruption, program }

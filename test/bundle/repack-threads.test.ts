@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import type { Worker } from 'node:worker_threads'
 import { expect, it, onTestFinished } from 'vitest'
+import { onThreadFailure } from '../../src/backup/format/thread-pool.ts'
 import { openRepackPool, repackInThread } from '../../src/backup/restore/repack-threads.ts'
 import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
 import { repackBatches } from '../../src/model/batches/repack.ts'
@@ -31,13 +32,24 @@ it('repacks every codec in the built thread, from shared and from other memory',
   expect(answers).toBe(2)
 })
 
+const listenForFailures = (): readonly string[] => {
+  const failures: string[] = []
+  onThreadFailure((text) => failures.push(text))
+  return failures
+}
+
 it('reports a damaged batch with the code of its error', async () => {
+  const failures = listenForFailures()
   const damaged = Buffer.from(segment).fill(0x7e, BATCH_FIELD_OFFSET.records, BATCH_FIELD_OFFSET.records + 1)
   const job = repackInThread(damaged, { ...OPTIONS, skip: 0 }, 1, openRepackPool(new URL(threadFile, PARTS)))
   await expect(job).rejects.toMatchObject({ code: 'corrupt-batch' })
+  expect(failures).toEqual([])
 })
 
-it('works without a thread if an upgrade has removed its file', async () => {
+it('works without a thread if an upgrade has removed its file, and says so once', async () => {
+  const failures = listenForFailures()
   const pool = openRepackPool(new URL('removed.js', PARTS))
   expect(await repackInThread(segment, OPTIONS, 1, pool)).toEqual(repackBatches(segment, OPTIONS))
+  await repackInThread(segment, OPTIONS, 1, pool)
+  expect(failures).toEqual([expect.stringMatching(/^a worker thread has failed.*removed\.js/)])
 })

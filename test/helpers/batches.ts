@@ -68,16 +68,17 @@ export const makeStoredRecord = (offset: bigint, value: string | null, when = 1_
 
 /** The batches that a restore sends for a segment with these batches. */
 export const repackAll = (stored: readonly Buffer[], options: Partial<RepackOptions> = {}) => {
-  const bytes = Buffer.concat(stored)
-  const { batches } = repackBatches(bytes, {
-    averageBatchBytes: bytes.length / stored.length,
-    skip: 0,
-    toTime: null,
-    ...options,
-  })
-  return batches.map((each) =>
-    'batch' in each ? each : { batch: bytes.subarray(each.from, each.to), count: each.count },
-  )
+  let bytes = Buffer.concat(stored)
+  const all = { averageBatchBytes: bytes.length / stored.length, skip: 0, toTime: null, ...options }
+  const sent: { readonly batch: Buffer; readonly count: number }[] = []
+  while (bytes.length > 0) {
+    const { batches, skip, end } = repackBatches(bytes, all)
+    for (const each of batches)
+      sent.push('batch' in each ? each : { batch: bytes.subarray(each.from, each.to), count: each.count })
+    all.skip = skip
+    bytes = bytes.subarray(end)
+  }
+  return sent
 }
 
 /** A log of batches with two records each, which every codec can shrink. */

@@ -4,6 +4,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
 import type { Worker } from 'node:worker_threads'
+import { errorMessage } from '../../errors.ts'
 
 /** The files with a container's quota of processor time and its period, for cgroup v2 and v1. */
 const QUOTA_FILES = [['cpu.max'], ['cpu/cpu.cfs_quota_us', 'cpu/cpu.cfs_period_us']]
@@ -28,6 +29,13 @@ export interface PoolThread {
   readonly jobs: readonly unknown[]
 }
 
+let reportFailure: (text: string) => void = () => {}
+
+/** Sets the function that tells the operator of a failed thread, once for each pool. */
+export const onThreadFailure = (report: typeof reportFailure): void => {
+  reportFailure = report
+}
+
 export class ThreadPool {
   readonly #createWorker: () => Worker
   readonly #threads: PoolThread[] = []
@@ -48,10 +56,18 @@ export class ThreadPool {
     if (leastBusy?.jobs.length === 0 || this.#threads.length >= maxThreads) return leastBusy
     try {
       return this.#start()
-    } catch {
-      this.#isUsable = false
+    } catch (error) {
+      this.#giveUp(error)
       return null
     }
+  }
+
+  #giveUp(cause: unknown): void {
+    if (this.#isUsable)
+      reportFailure(
+        `a worker thread has failed, so kdr continues more slowly in its main thread: ${errorMessage(cause)}`,
+      )
+    this.#isUsable = false
   }
 
   #start(): PoolThread {
@@ -59,11 +75,11 @@ export class ThreadPool {
     const jobs: { resolve(result: unknown): void; reject(error: unknown): void }[] = []
 
     const retire = (cause: unknown): void => {
-      this.#isUsable = false
+      this.#giveUp(cause)
       for (const job of jobs.splice(0)) job.reject(new Error('a worker thread of kdr has died', { cause }))
     }
 
-    worker.on('error', retire).on('exit', retire)
+    worker.on('error', retire).on('exit', (code) => retire(new Error(`it ended with code ${code}`)))
     worker.on('message', (result: unknown) => {
       jobs.shift()?.resolve(result)
       // An idle thread does not keep the process alive.

@@ -3,6 +3,7 @@
 // groups come from the last backup before the moment.
 //
 // A hole is an offset without a record.
+
 import * as v from 'valibot'
 import { sumBy, unique } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -14,6 +15,7 @@ import { CUT_ENTRY_PATH } from '../format/layout.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { sumOverSegment } from '../read/segment-parts.ts'
 import type { RestoreArchive, RestoreChain, RewoundTopics } from '../restore/options.ts'
 import { listStoredPartitions, readStoredSegment } from '../restore/stored-partitions.ts'
 import { isChangelogTopic, isRepartitionTopic } from '../topic-selection.ts'
@@ -175,7 +177,9 @@ const countSkippedRecords = async (
       const { baseOffset, lastOffset, minTimestamp, maxTimestamp, records } = storedSegment.segment
       if (BigInt(lastOffset) < firstSkippedOffset || minTimestamp > time) continue
       const isWhole = BigInt(baseOffset) >= firstSkippedOffset && maxTimestamp <= time
-      count += isWhole ? records : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), countIn)
+      count += isWhole
+        ? records
+        : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), (bytes) => sumOverSegment(bytes, countIn))
     }
   }
   return count

@@ -1,6 +1,7 @@
 // Keeps the records that clients wrote to a rebuilt cluster before their topics were restored. The restore saves such a
 // topic as a separate backup, called a copy, before it recreates the topic. This file finds those copies, and combines
 // each with the restored backup in memory: the old records first, then the saved ones.
+
 import { crc32 } from 'node:zlib'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
@@ -16,6 +17,7 @@ import { scanBackupStore } from '../read/catalog.ts'
 import { SAVED_COPY_CHAIN_PREFIX } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import type { RestoreArchive, RestoreChain } from '../restore/options.ts'
+import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, indexGroupsByTopic, type LaterTopic } from './append-records.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
@@ -132,7 +134,9 @@ export const appendClientWrites = async (
   const copiesByTopic = new Map(topics.map(({ topic, copies }) => [topic, copies]))
   const topicsWithCopies = metadata.topics.filter(({ name }) => copiesByTopic.has(name))
   const oldPartitions = groupBy(listStoredPartitions(chain.archives, [...copiesByTopic.keys()]), ({ topic }) => topic)
-  const shared = { rewrite: createSegmentRewriter(), warnings: [] as string[], signal }
+  const findBacklog = createBacklogFinder(metadata)
+  const rewrite = createSegmentRewriter(async (at) => findBacklog(at) !== undefined)
+  const shared = { rewrite, warnings: [] as string[], signal }
   const openCopy = cacheCopyOpener(opened, [...copiesByTopic.keys()], signal)
   const oldGroups = indexGroupsByTopic(metadata)
   const results = []

@@ -18,8 +18,10 @@ import { type Instant, plural } from '../../units.ts'
 import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { sumOverSegment } from '../read/segment-parts.ts'
 import type { DeletedRecords, RestoreArchive } from '../restore/options.ts'
 import { applyLogStarts } from '../restore/retained.ts'
+import { createBacklogFinder } from '../restore/share-backlog.ts'
 import { listStoredPartitions, readStoredSegment, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, type CombineContext, type LaterTopic, listTopicGroups } from './append-records.ts'
 import {
@@ -145,7 +147,9 @@ const countRemovedRecords = async (
       if (BigInt(baseOffset) >= end) removed += records
       else if (last >= end || (last >= from && toTime !== null && maxTimestamp > toTime))
         removed += await withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) =>
-          sumBy(walkBatches(bytes), (batch) => decodeRecords(batch).filter(isRemoved).length),
+          sumOverSegment(bytes, (part) =>
+            sumBy(walkBatches(part), (batch) => decodeRecords(batch).filter(isRemoved).length),
+          ),
         )
     }
   }
@@ -191,8 +195,12 @@ export const combineTopic = async (
   signal: AbortSignal,
 ): Promise<CombinedTopic> => {
   const { topic, sources, toTime, chosenAt = null } = request
-  const context: CombineContext = { request, rewrite: createSegmentRewriter(), warnings: [], signal }
   const topics = new Map<string, CompletedTopic>()
+  const rewrite = createSegmentRewriter(async (at) => {
+    const all = await Promise.all(Array.from(topics.values(), ({ archive }) => archive.metadata(signal)))
+    return all.some((metadata) => createBacklogFinder(metadata)(at) !== undefined)
+  })
+  const context: CombineContext = { request, rewrite, warnings: [], signal }
 
   /** Opens the backup of a part, once. A part without a backup is the live topic, and stands for its saved copy. */
   const open = async (part: Pick<TopicPart, 'backup'> | null): Promise<CompletedTopic | null> => {

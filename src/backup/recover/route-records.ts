@@ -4,10 +4,12 @@
 // another number of partitions, each key goes where its producers would put it.
 //
 // Only the descriptions of the new segments stay in memory. kdr builds a segment again when the restore asks for it.
+
 import { crc32 } from 'node:zlib'
 import { groupBy, sumBy } from '../../collections.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
 import { type BorrowedBuffer, withBorrowedBuffer } from '../read/read-entries.ts'
@@ -87,17 +89,23 @@ export const toUnchangedSegment = (stored: StoredSegment): CombinedSegment => ({
 
 const MAX_BATCH_BYTES = 512 * KIB
 
+/** Records with different values of `sourceBatch` get different batches. */
+type RoutedRecord = DecodedRecord & { readonly sourceBatch?: number }
+
+const decodeWithSourceBatches = (bytes: Buffer): readonly RoutedRecord[] =>
+  [...walkBatches(bytes)].flatMap((batch, sourceBatch) =>
+    decodeRecords(batch).map((record) => ({ ...record, sourceBatch })),
+  )
+
 /** Encodes records as batches in which they keep their offsets. */
-const encodeSegment = (records: readonly DecodedRecord[], codec: number): Buffer => {
+const encodeSegment = (records: readonly RoutedRecord[], codec: number): Buffer => {
   // Split the records into runs of consecutive offsets. Within a run, the offset minus the index is the same.
   const runs = groupBy(records.entries(), ([at, { offset }]) => offset - BigInt(at))
   const options = { codec, maxBytes: MAX_BATCH_BYTES }
-  const batches = [...runs.values()].flatMap((run) =>
-    encodeBatches(
-      run.map(([, record]) => record),
-      options,
-    ),
-  )
+  const batches = [...runs.values()]
+    .map((run) => run.map(([, record]) => record))
+    .flatMap((run) => [...groupBy(run, ({ sourceBatch }) => sourceBatch).values()])
+    .flatMap((run) => encodeBatches(run, options))
   for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, BATCH_FIELD_OFFSET.baseOffset)
   return Buffer.concat(batches.map(({ batch }) => batch))
 }
@@ -106,7 +114,7 @@ const encodeSegment = (records: readonly DecodedRecord[], codec: number): Buffer
  * A function that distributes the records of a stored segment over partitions, and gives them their offsets there. It
  * is called again when the segment is rebuilt, and must then give the same result.
  */
-type SegmentRouter = (records: readonly DecodedRecord[]) => ReadonlyMap<number, readonly DecodedRecord[]>
+type SegmentRouter = (records: readonly RoutedRecord[]) => ReadonlyMap<number, readonly RoutedRecord[]>
 
 const describeSegment = (bytes: Buffer): Omit<CombinedSegment, 'read'> => {
   const batches = [...walkBatches(bytes)]
@@ -137,17 +145,18 @@ type RoutedSegment = ReadonlyMap<number, Buffer>
 
 /**
  * Returns a function that applies a `SegmentRouter` to a stored segment. That function returns one new segment for each
- * partition that gets records.
+ * partition that gets records. It merges no batches of a partition that a share group reads (see share-backlog.ts).
  */
-export const createSegmentRewriter = () => {
+export const createSegmentRewriter = (hasShareGroup: (at: TopicPartition) => Promise<boolean>) => {
   const cache = new Map<StoredSegment, Promise<RoutedSegment>>()
   const route = (stored: StoredSegment, router: SegmentRouter, signal: AbortSignal): Promise<RoutedSegment> => {
     const cached = cache.get(stored)
     if (cached !== undefined) return cached
 
-    const routing = withBorrowedBuffer(readStoredSegment(stored, signal), (bytes) => {
+    const routing = withBorrowedBuffer(readStoredSegment(stored, signal), async (bytes) => {
+      const decode = (await hasShareGroup(stored.partition)) ? decodeWithSourceBatches : decodeSegment
       const [first] = walkBatches(bytes)
-      const routed = [...router(decodeSegment(bytes))].filter(([, records]) => records.length > 0)
+      const routed = [...router(decode(bytes))].filter(([, records]) => records.length > 0)
       return new Map(routed.map(([partition, records]) => [partition, encodeSegment(records, first?.codec ?? 0)]))
     })
     routing.catch(() => cache.delete(stored))

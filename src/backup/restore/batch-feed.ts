@@ -119,11 +119,13 @@ interface FeedRequest {
   readonly toTime: Instant | null
   /** The most threads that may repack the batches. */
   readonly threads: number
+  /** The offset of the source from which batches are not merged. */
+  readonly unmergedFrom: bigint | undefined
 }
 
 /** Yields the pieces of one slice after the other. */
 async function* prepareSlices(
-  { segments, firstRecord, toTime, threads }: FeedRequest,
+  { segments, firstRecord, toTime, threads, unmergedFrom }: FeedRequest,
   signal: AbortSignal,
 ): AsyncGenerator<readonly OutgoingBatch[], undefined> {
   const start = locateRecordInSegments(segments, firstRecord, toTime)
@@ -148,15 +150,17 @@ async function* prepareSlices(
       if (users === 0) content.release()
     }
 
-    for (const slice of slices) {
-      const repacked = await repackInThread(slice, { averageBatchBytes, skip, toTime }, threads)
+    while (slices.length > 0) {
+      const slice = slices.shift() as Buffer
+      const repacked = await repackInThread(slice, { averageBatchBytes, skip, toTime, unmergedFrom }, threads)
       skip = repacked.skip
       const pieces = repacked.batches.map((each): OutgoingBatch => {
         if ('batch' in each) return { ...each, release: () => freeBuffer(each.batch) }
         users += 1
         return { batch: slice.subarray(each.from, each.to), count: each.count, release }
       })
-      release()
+      if (repacked.end < slice.length) slices.unshift(slice.subarray(repacked.end))
+      else release()
       yield pieces
       // Only now have all pieces of the segment before this one been sent, so that the feed holds two at most.
       ahead ??= nextRun && suppressUnhandledRejection(readSegmentRun(nextRun, signal))
@@ -219,7 +223,8 @@ export const openPartitionFeed = (
   firstRecord: number,
   toTime: Instant | null,
   threads = 0,
-): BatchFeed => new SegmentFeed({ segments, firstRecord, toTime, threads })
+  unmergedFrom?: bigint,
+): BatchFeed => new SegmentFeed({ segments, firstRecord, toTime, threads, unmergedFrom })
 
 /**
  * The number of records in one filler batch. Filler records are empty records that a restore writes and deletes again,

@@ -1,15 +1,25 @@
 // Finds the shape of each topic's batches, which decides how long its bytes take to load. The manifests have the numbers
 // of batches and records. They lack the codec, so kdr reads one segment of each large topic.
+
 import { groupBy, sumBy } from '../../collections.ts'
 import { onKdrError } from '../../errors.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
-import { CODEC_GZIP, CODEC_LZ4, CODEC_SNAPPY, CODEC_ZSTD, decompressRecords } from '../../model/batches/compression.ts'
+import {
+  CODEC_GZIP,
+  CODEC_LZ4,
+  CODEC_SNAPPY,
+  CODEC_ZSTD,
+  decompressRecords,
+  MAX_EXPANDED_BYTES,
+} from '../../model/batches/compression.ts'
 import { chooseCodec } from '../../model/batches/merger.ts'
 import { isCostlyToRepack, TINY_BATCH_BYTES } from '../../model/batches/repack.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { KIB, MIB } from '../../units.ts'
+import type { BackupMetadata } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { computeAverageBatchBytes } from './batch-feed.ts'
+import { createBacklogFinder, estimateBacklogBatches } from './share-backlog.ts'
 import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
 
 interface CodecSample {
@@ -24,6 +34,8 @@ export interface BatchShape extends CodecSample {
   readonly bytes: number
   readonly batches: number
   readonly records: number
+  /** The batches that a share group has not finished. They are sent one by one. */
+  readonly backlogBatches: number
   /** Whether the sample that should show the codec could not be read. */
   readonly isGuessed: boolean
 }
@@ -44,7 +56,7 @@ const sampleBatches = (segment: Buffer, averageBatchBytes: number): CodecSample 
     const used = isStored ? 0 : codec
     plainBytes[used] = (plainBytes[used] ?? 0) + length
     storedBytes += bytes.length
-    if (storedBytes >= SAMPLE_BYTES) break
+    if (storedBytes >= SAMPLE_BYTES || Math.max(...plainBytes) >= MAX_EXPANDED_BYTES) break
   }
   const expansion = sumBy(plainBytes, (bytes) => bytes) / Math.max(1, storedBytes)
   return {
@@ -88,7 +100,9 @@ const readSample = async (stored: StoredSegment | undefined, signal: AbortSignal
 export const readBatchShapes = async (
   stored: readonly StoredPartition[],
   signal: AbortSignal,
+  metadata?: Pick<BackupMetadata, 'shareGroups'>,
 ): Promise<ReadonlyMap<string, BatchShape>> => {
+  const findBacklog = createBacklogFinder(metadata)
   const topics = Array.from(
     groupBy(stored, ({ topic }) => topic),
     ([topic, partitions]) => ({ topic, partitions, bytes: sumBy(partitions, ({ bytes }) => bytes) }),
@@ -110,7 +124,8 @@ export const readBatchShapes = async (
       const isRepacked = samples[at]?.isRepacked === true || bytes < batches * TINY_BATCH_BYTES
       const records = sumBy(partitions, (each) => each.records)
       const isGuessed = (codecs[at] ?? usual) === unread
-      return [topic, { bytes, batches, records, codec, expansion, isRepacked, isGuessed }]
+      const backlogBatches = sumBy(partitions, (each) => estimateBacklogBatches(each, findBacklog(each)))
+      return [topic, { bytes, batches, records, backlogBatches, codec, expansion, isRepacked, isGuessed }]
     }),
   )
 }
@@ -121,6 +136,7 @@ export const readBatchShapes = async (
  * `check` are for each uncompressed byte.
  */
 const RECORD_COST = 80
+const BACKLOG_BATCH_COST = 25_000
 const UNCOMPRESSED_COSTS = { batch: 50, repack: 0, check: 0 }
 const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
   [CODEC_GZIP]: { batch: 250, repack: 1.7, check: 0.5 },
@@ -130,8 +146,9 @@ const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
 }
 
 /** Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records. */
-export const computeLoadWeight = ({ bytes, batches, records, codec, expansion, isRepacked }: BatchShape): number => {
+export const computeLoadWeight = (shape: BatchShape): number => {
+  const { bytes, batches, records, backlogBatches, codec, expansion, isRepacked } = shape
   const costs = CODEC_COSTS[codec] ?? UNCOMPRESSED_COSTS
   const repacking = isRepacked ? (batches * costs.batch) / bytes + expansion * costs.repack : 0
-  return 1 + (records * RECORD_COST) / bytes + expansion * costs.check + repacking
+  return 1 + (records * RECORD_COST + backlogBatches * BACKLOG_BATCH_COST) / bytes + expansion * costs.check + repacking
 }

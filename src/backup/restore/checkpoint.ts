@@ -1,6 +1,7 @@
 // Finds out how far an earlier, interrupted restore of a partition has come. kdr keeps no checkpoint file for that. It
 // compares the last record in the target cluster with the record that the backup has for that position. If they differ,
 // another program has written to the partition.
+
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -12,6 +13,7 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
+import { splitByExpandedSize } from '../read/segment-parts.ts'
 import {
   locateRecordInSegments,
   readStoredSegment,
@@ -87,12 +89,13 @@ export const readBackupRecord = async (
   for (const segment of segments.slice(location.at)) {
     const { bytes, release } = await readStoredSegment(segment, signal)
     try {
-      for (const batch of walkBatches(bytes)) {
-        const kept = hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime) : null
-        const count = kept?.length ?? batch.count
-        if (toSkip < count) return copyRecord((kept ?? decodeRecords(batch))[toSkip])
-        toSkip -= count
-      }
+      for await (const part of splitByExpandedSize(bytes))
+        for (const batch of walkBatches(part)) {
+          const kept = hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime) : null
+          const count = kept?.length ?? batch.count
+          if (toSkip < count) return copyRecord((kept ?? decodeRecords(batch))[toSkip])
+          toSkip -= count
+        }
     } finally {
       release()
     }

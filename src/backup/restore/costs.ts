@@ -163,6 +163,6 @@ export const measureChainCosts = async (
   signal: AbortSignal,
 ): Promise<ChainCosts> => {
   const { partitions, costs, expiredBytes } = await listChainCosts(archives, [], signal)
-  const shapes = await readBatchShapes(partitions, signal)
+  const shapes = await readBatchShapes(partitions, signal, await archives.at(-1)?.metadata(signal))
   return { work: sumRestoreWork(costs, expiredBytes, shapes), needs: costs.map(toSpaceNeed) }
 }

@@ -3,6 +3,7 @@
 // restored records before it. "Kept" records are those up to --to-time.
 //
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
+
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
@@ -10,6 +11,7 @@ import type { Instant } from '../../units.ts'
 import type { ArchivedGroupOffset } from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { sumOverSegment } from '../read/segment-parts.ts'
 import type { RestoreArchive } from './options.ts'
 import type { PartitionRestorePlan } from './plan.ts'
 import { countDenseRecordsBefore, readStoredSegment, type StoredPartition } from './stored-partitions.ts'
@@ -37,6 +39,9 @@ const countInChainBefore = async (
   toTime: Instant | null,
   signal: AbortSignal,
 ): Promise<number> => {
+  const countIn = (batches: Buffer) => countInBatchesBefore(batches, offset, toTime)
+  // Without a time, at most one batch is decoded.
+  const countInSegment = (bytes: Buffer) => (toTime === null ? countIn(bytes) : sumOverSegment(bytes, countIn))
   let count = 0
   for (const storedSegment of stored.segments) {
     const { segment } = storedSegment
@@ -44,9 +49,7 @@ const countInChainBefore = async (
     const countsAllRecords = BigInt(segment.lastOffset) < offset && (toTime === null || segment.maxTimestamp <= toTime)
     count += countsAllRecords
       ? segment.records
-      : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), (bytes) =>
-          countInBatchesBefore(bytes, offset, toTime),
-        )
+      : await withBorrowedBuffer(readStoredSegment(storedSegment, signal), countInSegment)
   }
   return count
 }

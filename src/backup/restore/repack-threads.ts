@@ -1,5 +1,7 @@
 // Decides where batches are repacked. That is most of the work in a restore of small batches, so worker threads do it.
 // Starting a thread takes time and memory, so a small restore starts none, and neither does one that only copies.
+import { setImmediate } from 'node:timers/promises'
+import v8 from 'node:v8'
 import { Worker } from 'node:worker_threads'
 import { isCostlyToRepack, type Repacked, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
 import { viewAsBuffer } from '../../model/memory.ts'
@@ -29,10 +31,28 @@ export const countRepackThreads = (loadBytes: number, cores = countUsableCores()
 }
 
 export const openRepackPool = (file: URL): ThreadPool =>
-  new ThreadPool(() => new Worker(file, { resourceLimits: { maxYoungGenerationSizeMb: 4 } }))
+  new ThreadPool(() => {
+    // The thread collects its garbage itself. Its own options cannot have a flag of V8.
+    v8.setFlagsFromString('--expose-gc')
+    return new Worker(file, { resourceLimits: { maxYoungGenerationSizeMb: 4 } })
+  })
 
 const bundledPool =
   typeof REPACK_THREAD_FILE === 'string' ? openRepackPool(new URL(REPACK_THREAD_FILE, import.meta.url)) : null
+
+/** After a job that has decompressed more, the main thread starts no other until Node could free that memory. */
+const MAX_UNPAUSED_BYTES = 256 * KIB
+let pause: Promise<void> | null = null
+
+const repackInMainThread = async (bytes: Buffer, options: RepackOptions): Promise<Repacked> => {
+  while (pause !== null) await pause
+  const repacked = repackBatches(bytes, options)
+  if (repacked.expandedBytes > MAX_UNPAUSED_BYTES)
+    pause = setImmediate().then(() => {
+      pause = null
+    })
+  return repacked
+}
 
 /** Does the same as `repackBatches`, in one of up to `threads` threads. `bytes` must not change until it has ended. */
 export const repackInThread = async (
@@ -41,16 +61,16 @@ export const repackInThread = async (
   threads: number,
   pool = bundledPool,
 ): Promise<Repacked> => {
-  const inline = () => repackBatches(bytes, options)
+  const inline = () => repackInMainThread(bytes, options)
   const thread = bytes.length > MAX_INLINE_BYTES && isCostlyToRepack(bytes, options) ? pool?.choose(threads) : null
   if (!thread) return inline()
 
   // A message would copy all the memory of which the bytes are a part, unless that is shared.
   const copy = bytes.buffer instanceof SharedArrayBuffer ? null : new Uint8Array(bytes)
-  const job = thread.run<Repacked>({ bytes: copy ?? bytes, options }, copy === null ? [] : [copy.buffer])
-  const { batches, skip } = await job.catch(inline)
+  const job = thread.run<Repacked | null>({ bytes: copy ?? bytes, options }, copy === null ? [] : [copy.buffer])
+  const { batches, ...rest } = (await job.catch(inline)) ?? (await inline())
   return {
     batches: batches.map((each) => ('batch' in each ? { ...each, batch: viewAsBuffer(each.batch) } : each)),
-    skip,
+    ...rest,
   }
 }

@@ -1,5 +1,6 @@
 // Decodes every batch of a backup's archive, and compares its records with the manifest, the archive's table of
 // contents. Checksums only prove that the archive has not changed; this also proves that kdr wrote it correctly.
+
 import { pushToGroup, sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
@@ -9,6 +10,7 @@ import { type ArchiveProblem, createProblemList, toArchiveProblems } from '../fo
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
+import { splitByExpandedSize } from '../read/segment-parts.ts'
 import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest.ts'
 import type { PartitionFindings } from './results.ts'
 
@@ -149,20 +151,21 @@ const pickEarlier = (earliest: number, time: number): number =>
   time >= 0 && (earliest < 0 || time < earliest) ? time : earliest
 
 /** Checks the batches of a segment, and compares their counts, offsets and timestamps with its row in the manifest. */
-const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): void => {
+const checkSegment = async (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): Promise<void> => {
   const [recordsBefore, size] = [scan.records, scan.bytes]
   let batches = 0
   let [min, headerMin, max] = [-1, -1, -1]
   let firstOffset: bigint | null = null
-  for (const batch of walkBatches(bytes)) {
-    batches += 1
-    firstOffset ??= batch.baseOffset
-    const times = getRecordTimeRange(batch)
-    min = pickEarlier(min, times.min)
-    headerMin = pickEarlier(headerMin, getBatchTimeRange(batch).min)
-    max = Math.max(max, times.max)
-    checkBatch(scan, batch, segment.path)
-  }
+  for await (const part of splitByExpandedSize(bytes))
+    for (const batch of walkBatches(part)) {
+      batches += 1
+      firstOffset ??= batch.baseOffset
+      const times = getRecordTimeRange(batch)
+      min = pickEarlier(min, times.min)
+      headerMin = pickEarlier(headerMin, getBatchTimeRange(batch).min)
+      max = Math.max(max, times.max)
+      checkBatch(scan, batch, segment.path)
+    }
 
   // Accept the earliest timestamp of an older kdr, which took it from the batch header. In a compacted batch, that
   // field may hold the delete horizon instead.
@@ -268,8 +271,8 @@ const scanPartition = async (
   for (const segment of partition.segments) {
     signal.throwIfAborted()
     try {
-      await withBorrowedBuffer(archive.segment(partition, segment, signal), (bytes) => {
-        checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, bytes)
+      await withBorrowedBuffer(archive.segment(partition, segment, signal), async (bytes) => {
+        await checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, bytes)
         onBytesRead(bytes.length)
       })
     } catch (error) {

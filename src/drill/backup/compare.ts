@@ -5,9 +5,11 @@
 //    offsets, because a restore then assigns new ones.
 // 3. Each consumer group points to the record that it would have read next. kdr finds that record while it reads, and
 //    does not rely on the restore's own translation of offsets.
+
 import { isExpiredGap, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { maxOffset } from '../../backup/offsets.ts'
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
+import { splitByExpandedSize } from '../../backup/read/segment-parts.ts'
 import { isSameRecordContent } from '../../backup/restore/checkpoint.ts'
 import { MAX_FILLED_OFFSETS } from '../../backup/restore/costs.ts'
 import type { RestoreArchive } from '../../backup/restore/options.ts'
@@ -132,19 +134,20 @@ const comparePartition = async (
 
   /** Compares one segment (a stored piece of the partition) with the lab. Returns the first difference, or null. */
   const compareSegment = async (bytes: Buffer): Promise<string | null> => {
-    for (const batch of walkBatches(bytes))
-      for (const expected of decodeRecords(batch)) {
-        const reading = reader.read()
-        const found = reading instanceof Promise ? await reading : reading
-        if (found === undefined) return `the lab has only ${records} of ${plural(stored.records, 'record')}`
-        if (!isSameRecordContent(expected, found)) return `the record of offset ${expected.offset} differs`
-        if (keptFrom !== null && expected.offset >= keptFrom && found.offset !== expected.offset)
-          return `the record of offset ${expected.offset} is at offset ${found.offset}`
+    for await (const part of splitByExpandedSize(bytes))
+      for (const batch of walkBatches(part))
+        for (const expected of decodeRecords(batch)) {
+          const reading = reader.read()
+          const found = reading instanceof Promise ? await reading : reading
+          if (found === undefined) return `the lab has only ${records} of ${plural(stored.records, 'record')}`
+          if (!isSameRecordContent(expected, found)) return `the record of offset ${expected.offset} differs`
+          if (keptFrom !== null && expected.offset >= keptFrom && found.offset !== expected.offset)
+            return `the record of offset ${expected.offset} is at offset ${found.offset}`
 
-        while (pendingOffsets.length > 0 && (pendingOffsets.at(-1) as bigint) <= expected.offset)
-          positions.set(pendingOffsets.pop() as bigint, found.offset)
-        records += 1
-      }
+          while (pendingOffsets.length > 0 && (pendingOffsets.at(-1) as bigint) <= expected.offset)
+            positions.set(pendingOffsets.pop() as bigint, found.offset)
+          records += 1
+        }
     return null
   }
 

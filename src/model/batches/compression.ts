@@ -3,7 +3,6 @@
 // has a length, kdr checks it before it allocates any memory.
 import { createRequire } from 'node:module'
 import { gunzipSync, gzipSync } from 'node:zlib'
-import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { KIB, MIB } from '../../units.ts'
 import { computeZstdMaxSize, loadZstd } from './zstd.ts'
@@ -12,15 +11,15 @@ import { computeZstdMaxSize, loadZstd } from './zstd.ts'
 const MAX_SNAPPY_RATIO = 22
 
 /** The length at the beginning of a raw snappy block. Throws RangeError if the block cannot contain that much. */
-const readSnappyLength = (block: Buffer): number => {
+const readSnappyLength = (data: Buffer, from: number, to: number): number => {
   let length = 0
   for (let at = 0; at < 5; at += 1) {
-    const byte = block[at]
-    if (byte === undefined) throw new RangeError('a block is incomplete')
-    length += (byte & 0x7f) * 2 ** (7 * at)
+    if (from + at >= to) throw new RangeError('a block is incomplete')
+    const byte = data[from + at] as number
+    length += (byte & 0x7f) * (1 << (7 * at))
     if (byte >= 0x80) continue
-    if (length > block.length * MAX_SNAPPY_RATIO)
-      throw new RangeError(`a block of ${block.length} bytes claims to contain ${length}`)
+    if (length > (to - from) * MAX_SNAPPY_RATIO)
+      throw new RangeError(`a block of ${to - from} bytes claims to contain ${length}`)
     return length
   }
   throw new RangeError('a block has no valid length')
@@ -47,17 +46,17 @@ export const computeLz4HeaderBytes = (flags: number): number =>
  * The largest possible content of an LZ4 frame, from the lengths of its blocks and the frame's limit for each. Throws
  * RangeError.
  */
-const computeLz4MaxSize = (frame: Buffer): number => {
-  if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) throw new RangeError('this is not an LZ4 frame')
-  const flags = frame.readUInt8(4)
+const computeLz4MaxSize = (data: Buffer, from = 0, to = data.length): number => {
+  if (to - from < 7 || data.readUInt32LE(from) !== LZ4_MAGIC) throw new RangeError('this is not an LZ4 frame')
+  const flags = data.readUInt8(from + 4)
   // The frame's block descriptor encodes the largest size of a block: 4 stands for 64 KiB, and 7 for 4 MiB.
-  const maxBlockBytes = 2 ** (8 + 2 * ((frame.readUInt8(5) >> 4) & 7))
+  const maxBlockBytes = 1 << (8 + 2 * ((data.readUInt8(from + 5) >> 4) & 7))
   const blockSumBytes = (flags & LZ4_FLAG.blockSums) === 0 ? 0 : 4
   let maxSize = 0
-  for (let at = computeLz4HeaderBytes(flags); at + 4 <= frame.length; ) {
-    const size = frame.readUInt32LE(at)
+  for (let at = from + computeLz4HeaderBytes(flags); at + 4 <= to; ) {
+    const size = data.readUInt32LE(at)
     if (size === 0) break
-    const length = size % LZ4_UNCOMPRESSED_BIT
+    const length = size & ~LZ4_UNCOMPRESSED_BIT
     maxSize += size >= LZ4_UNCOMPRESSED_BIT ? length : Math.min(maxBlockBytes, length * MAX_LZ4_RATIO)
     at += 4 + length + blockSumBytes
   }
@@ -97,7 +96,8 @@ export const CODEC_LZ4 = 3
 export const CODEC_ZSTD = 4
 
 /** The first bytes of the frame format of snappy-java, which is named Xerial after that library's project. */
-export const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
+const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
+const XERIAL_START = XERIAL_MAGIC.readInt32LE()
 export const XERIAL_HEADER_BYTES = 16
 /** The block size of snappy-java. */
 const XERIAL_BLOCK_BYTES = 32 * KIB
@@ -106,15 +106,34 @@ const XERIAL_BLOCK_BYTES = 32 * KIB
  * Java clients write frames of snappy-java: a header with two version numbers, then blocks with their lengths. Other
  * clients write one raw block.
  */
+export const isXerialFrame = (data: Buffer, from: number, to: number): boolean =>
+  to - from >= XERIAL_HEADER_BYTES && data.readInt32LE(from) === XERIAL_START
+
+const findXerialBlockEnd = (data: Buffer, at: number, to: number): number => {
+  const length = data.readInt32BE(at)
+  if (length <= 0 || at + 4 + length > to)
+    throw new RangeError(`a block claims ${length} bytes, but only ${to - at - 4} are left`)
+  return at + 4 + length
+}
+
+const computeSnappySize = (data: Buffer, from: number, to: number): number => {
+  if (!isXerialFrame(data, from, to)) return readSnappyLength(data, from, to)
+  let size = 0
+  for (let at = from + XERIAL_HEADER_BYTES; at < to; ) {
+    const end = findXerialBlockEnd(data, at, to)
+    size += readSnappyLength(data, at + 4, end)
+    at = end
+  }
+  return size
+}
+
 const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
-  if (!data.subarray(0, XERIAL_MAGIC.length).equals(XERIAL_MAGIC)) return [data]
+  if (!isXerialFrame(data, 0, data.length)) return [data]
   const blocks: Buffer[] = []
   for (let at = XERIAL_HEADER_BYTES; at < data.length; ) {
-    const length = data.readInt32BE(at)
-    if (length <= 0 || at + 4 + length > data.length)
-      throw new RangeError(`a block claims ${length} bytes, but only ${data.length - at - 4} are left`)
-    blocks.push(data.subarray(at + 4, at + 4 + length))
-    at += 4 + length
+    const end = findXerialBlockEnd(data, at, data.length)
+    blocks.push(data.subarray(at + 4, end))
+    at = end
   }
   return blocks
 }
@@ -146,8 +165,8 @@ const loadSnappy = (): BatchCodec => {
   }
   return {
     decompress: (data, limit) => {
+      checkClaimedSize(computeSnappySize(data, 0, data.length), limit)
       const blocks = splitSnappyBlocks(data)
-      checkClaimedSize(sumBy(blocks, readSnappyLength), limit)
       return blocks.length === 1
         ? snappy.uncompressSync(blocks[0] as Buffer)
         : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
@@ -223,6 +242,28 @@ export const decompressRecords = (codec: number, data: Buffer, limit = MAX_UNCOM
       code: 'corrupt-batch',
       cause: error,
     })
+  }
+}
+
+/**
+ * How much kdr decompresses in one go. Node frees the results of native libraries only in a turn of its event loop, and
+ * a few megabytes of batches may expand to gigabytes.
+ */
+export const MAX_EXPANDED_BYTES = 8 * MIB
+
+/**
+ * Tells from the headers how large the compressed records between two positions can become. For small batches of lz4
+ * and zstd, that is far above their real size. Damaged data counts as the largest, and fails when it is decompressed.
+ */
+export const estimateExpandedBytes = (codec: number, data: Buffer, from: number, to: number): number => {
+  try {
+    if (codec === CODEC_LZ4) return computeLz4MaxSize(data, from, to)
+    if (codec === CODEC_ZSTD) return computeZstdMaxSize(data, from, to)
+    if (codec === CODEC_SNAPPY) return computeSnappySize(data, from, to)
+    // gzip ends with the size of its content. Uncompressed records need no further memory.
+    return codec === CODEC_GZIP ? data.readUInt32LE(to - 4) : 0
+  } catch {
+    return MAX_UNCOMPRESSED_BYTES
   }
 }
 

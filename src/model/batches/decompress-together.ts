@@ -5,6 +5,7 @@
 // checksum inside an LZ4 frame, or a snappy block that copies bytes from before its start.
 import { gzipSync } from 'node:zlib'
 import { MIB } from '../../units.ts'
+import { freeBuffer } from '../memory.ts'
 import {
   CODEC_GZIP,
   CODEC_LZ4,
@@ -12,11 +13,11 @@ import {
   CODEC_ZSTD,
   computeLz4HeaderBytes,
   decompressRecords,
+  isXerialFrame,
   LZ4_FLAG,
   LZ4_MAGIC,
   LZ4_UNCOMPRESSED_BIT,
   XERIAL_HEADER_BYTES,
-  XERIAL_MAGIC,
 } from './compression.ts'
 
 /** Follows the records of each batch. No record begins like this, because its length would be -1. */
@@ -126,12 +127,9 @@ const appendSnappyBlock = (source: Buffer, from: number, to: number, input: Join
   return Number.NaN
 }
 
-const XERIAL_START = XERIAL_MAGIC.readInt32LE()
-
 /** Appends the one block of a batch, or all blocks of a Java client's frame. Returns the length of their content. */
 const appendSnappyData = (source: Buffer, { from, to }: DataRange, input: JoinedInput): number => {
-  if (to - from < XERIAL_HEADER_BYTES || source.readInt32LE(from) !== XERIAL_START)
-    return appendSnappyBlock(source, from, to, input)
+  if (!isXerialFrame(source, from, to)) return appendSnappyBlock(source, from, to, input)
   let length = 0
   for (let at = from + XERIAL_HEADER_BYTES; at < to; ) {
     const end = at + 4 + source.readUInt32BE(at)
@@ -193,5 +191,7 @@ export const decompressTogether = (codec: number, source: Buffer, ranges: readon
     if (bytes > MAX_CONTENT_BYTES) return null
     parts.push(part, BATCH_SEPARATOR)
   }
-  return Buffer.concat(parts)
+  const content = Buffer.concat(parts)
+  for (const part of parts) freeBuffer(part)
+  return content
 }

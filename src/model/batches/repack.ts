@@ -13,7 +13,7 @@ import {
   readTimestamp,
   walkBatches,
 } from './batch.ts'
-import { CODEC_LZ4, viewUncompressedLz4 } from './compression.ts'
+import { CODEC_LZ4, estimateExpandedBytes, MAX_EXPANDED_BYTES, viewUncompressedLz4 } from './compression.ts'
 import { BATCH_SEPARATOR, type DataRange, decompressTogether, isSeparatorAt } from './decompress-together.ts'
 import { BatchMerger, MAX_COPIED_RECORD_BYTES, MAX_COPIED_TIMESTAMP, type MergedBatch } from './merger.ts'
 import { RecordCursor } from './record-cursor.ts'
@@ -26,8 +26,12 @@ export const TINY_BATCH_BYTES = 4 * KIB
  * their codec has stored them as they are.
  */
 const SMALL_BATCH_BYTES = 64 * KIB
-/** Neighbouring batches are decompressed in groups of up to this size. */
+/** Neighbouring batches are decompressed in groups of up to this size, which expand to `MAX_EXPANDED_BYTES` at most. */
 const GROUP_BYTES = 256 * KIB
+/** Repacking stops once it has decompressed this much, so that one full group is enough. */
+const STOP_EXPANDED_BYTES = MAX_EXPANDED_BYTES / 2
+/** It also stops after about this many batches to send, because a tiny one takes more memory than its bytes. */
+const MAX_RESULT_BATCHES = 500
 
 export interface RepackOptions {
   /** The average size of the batches in their segment. It is infinite for a batch that has none to be merged with. */
@@ -36,6 +40,8 @@ export interface RepackOptions {
   readonly skip: number
   /** The time up to which records are kept, or null for all. */
   readonly toTime: Instant | null
+  /** A batch that reaches this offset is not merged with another, even if it must be written again. */
+  readonly unmergedFrom?: bigint | undefined
 }
 
 export interface Repacked {
@@ -43,6 +49,9 @@ export interface Repacked {
   readonly batches: readonly (MergedBatch | (DataRange & { readonly count: number }))[]
   /** The number of records that are still to be skipped. */
   readonly skip: number
+  /** The position in the input at which the next call must continue. */
+  readonly end: number
+  readonly expandedBytes: number
 }
 
 /** The header of a batch to repack. `from` and `to` are the positions of its records within its group. */
@@ -73,18 +82,27 @@ const viewStoredLz4 = (bytes: Buffer, at: number, end: number): Buffer | null =>
 const isCompressed = (bytes: Buffer, at: number, end: number): boolean =>
   (readAttributes(bytes, at) & BATCH_ATTRIBUTE.codec) !== 0 && viewStoredLz4(bytes, at, end) === null
 
+const staysUnmerged = (bytes: Buffer, at: number, { unmergedFrom }: RepackOptions): boolean =>
+  unmergedFrom !== undefined &&
+  bytes.readBigInt64BE(at) + BigInt(readInt32(bytes, at + FIELD.lastOffsetDelta)) >= unmergedFrom
+
+/** Returns the most memory that the decompression of the batch between these positions takes. */
+export const estimateBatchExpansion = (bytes: Buffer, at: number, end: number): number =>
+  estimateExpandedBytes(readAttributes(bytes, at) & BATCH_ATTRIBUTE.codec, bytes, at + FIELD.records, end)
+
 const goesUnchanged = (bytes: Buffer, at: number, end: number, options: RepackOptions): boolean => {
   const attributes = readAttributes(bytes, at)
   const isWorthMerging =
     Math.max(end - at, options.averageBatchBytes) < SMALL_BATCH_BYTES &&
-    (options.averageBatchBytes < TINY_BATCH_BYTES || !isCompressed(bytes, at, end))
+    (options.averageBatchBytes < TINY_BATCH_BYTES || !isCompressed(bytes, at, end)) &&
+    !staysUnmerged(bytes, at, options)
   if (isWorthMerging || (attributes & BATCH_ATTRIBUTE.logAppendTime) !== 0) return false
   return isDense(bytes, at) && !hasLateRecords(bytes, at, options.toTime)
 }
 
 /** Tells whether repacking costs more than a copy: the batches are tiny, or some must be compressed again. */
 export const isCostlyToRepack = (bytes: Buffer, options: RepackOptions): boolean => {
-  if (options.averageBatchBytes < TINY_BATCH_BYTES) return true
+  if (options.averageBatchBytes < TINY_BATCH_BYTES && !staysUnmerged(bytes, 0, options)) return true
   for (let at = 0, end = findBatchEnd(bytes, 0); end !== null; at = end, end = findBatchEnd(bytes, at))
     if (isCompressed(bytes, at, end) && !goesUnchanged(bytes, at, end, options)) return true
   return false
@@ -106,6 +124,9 @@ class Repacker {
   readonly #merger = new BatchMerger((merged) => this.#batches.push(merged))
   /** The neighbouring batches that wait to be repacked. */
   readonly #group: GroupedBatch[] = []
+  /** The size to which the group can expand. */
+  #groupExpansion = 0
+  #expandedBytes = 0
   #skip: number
 
   constructor(bytes: Buffer, options: RepackOptions) {
@@ -117,14 +138,20 @@ class Repacker {
   run(): Repacked {
     const bytes = this.#bytes
     for (let at = 0, end = findBatchEnd(bytes, 0); end !== null; at = end, end = findBatchEnd(bytes, at)) {
+      if (this.#expandedBytes >= STOP_EXPANDED_BYTES || this.#batches.length >= MAX_RESULT_BATCHES)
+        return this.#finish(at)
       if (this.#skip > 0) this.#skipRecords(at, end)
       else if (goesUnchanged(bytes, at, end, this.#options)) {
         this.#flush()
         this.#batches.push({ from: at, to: end, count: readInt32(bytes, at + FIELD.count) })
       } else this.#addToGroup(at, end)
     }
+    return this.#finish(bytes.length)
+  }
+
+  #finish(end: number): Repacked {
     this.#flush()
-    return { batches: this.#batches, skip: this.#skip }
+    return { batches: this.#batches, skip: this.#skip, end, expandedBytes: this.#expandedBytes }
   }
 
   #flush(): void {
@@ -142,12 +169,17 @@ class Repacker {
   #decodeBatch(at: number, end: number): void {
     const batch = walkBatches(this.#bytes.subarray(at, end)).next().value as BatchView
     const kept = decodeRecordsUpTo(batch, this.#options.toTime)
+    this.#expandedBytes += estimateBatchExpansion(this.#bytes, at, end)
+    if (staysUnmerged(this.#bytes, at, this.#options)) this.#merger.flush()
     this.#merger.addDecoded(kept.slice(this.#skip), batch.codec)
     this.#skip = Math.max(0, this.#skip - kept.length)
   }
 
   #addToGroup(at: number, end: number): void {
-    if (end - (this.#group[0]?.at ?? at) > GROUP_BYTES) this.#repackGroup()
+    const expansion = estimateBatchExpansion(this.#bytes, at, end)
+    if (end - (this.#group[0]?.at ?? at) > GROUP_BYTES || this.#groupExpansion + expansion > MAX_EXPANDED_BYTES)
+      this.#repackGroup()
+    this.#groupExpansion += expansion
     const start = this.#group[0]?.at ?? at
     // A batch that lz4 has not shrunk counts as uncompressed, unless it may only have been too short to shrink.
     const stored = this.#options.averageBatchBytes < TINY_BATCH_BYTES ? null : viewStoredLz4(this.#bytes, at, end)
@@ -160,6 +192,7 @@ class Repacker {
   #repackGroup(): void {
     if (this.#group.length === 0) return
     const group = this.#group.splice(0)
+    this.#groupExpansion = 0
     const source = copyGroup(this.#bytes.subarray(group[0]?.at, group.at(-1)?.end))
     const cursors = new Map<number, RecordCursor | null>([[0, new RecordCursor(source)]])
     const uncopied = group.findIndex((batch) => {
@@ -167,7 +200,11 @@ class Repacker {
       const cursor = cursors.get(batch.codec)
       return !cursor || !this.#copyBatch(batch, cursor)
     })
-    for (const [codec, cursor] of cursors) if (codec !== 0 && cursor !== null) freeBuffer(cursor.bytes)
+    for (const [codec, cursor] of cursors) {
+      if (codec === 0 || cursor === null) continue
+      this.#expandedBytes += cursor.bytes.length
+      freeBuffer(cursor.bytes)
+    }
 
     // After a batch that could not be copied, it is not known where the records of the next one begin.
     if (uncopied >= 0) for (const { at, end } of group.slice(uncopied)) this.#decodeBatch(at, end)
@@ -195,6 +232,7 @@ class Repacker {
     // The other half of the range is left for the deltas.
     if (Math.abs(base) >= MAX_COPIED_TIMESTAMP / 2 || !this.#canCopy(batch, cursor, next)) return false
 
+    if (staysUnmerged(bytes, at, this.#options)) this.#merger.flush()
     const toTime = hasLateRecords(bytes, at, this.#options.toTime) ? this.#options.toTime : null
     for (let left = readInt32(bytes, at + FIELD.count); left > 0; left -= 1, next = cursor.end) {
       cursor.read(next)
@@ -217,5 +255,8 @@ const openRecords = (codec: number, source: Buffer, group: readonly GroupedBatch
   return content && new RecordCursor(content)
 }
 
-/** Returns the batches to send for these stored ones. Throws `corrupt-batch` or `codec-unknown`. */
+/**
+ * Returns the batches to send for these stored ones. It stops early once it has taken much memory, so call it again
+ * with the rest. Throws `corrupt-batch` or `codec-unknown`.
+ */
 export const repackBatches = (bytes: Buffer, options: RepackOptions): Repacked => new Repacker(bytes, options).run()

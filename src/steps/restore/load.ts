@@ -11,6 +11,7 @@ import { loadPartitions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
+import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { LOAD_STEP_ID, PRESERVE_OFFSETS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { sumBy } from '../../collections.ts'
 import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
@@ -37,6 +38,7 @@ import {
   protectStep,
   type RestoreContext,
   type RestoreLoadScope,
+  readChosenMetadata,
   restoresData,
   startsBeforeBaseOffset,
   sumPlannedRecords,
@@ -225,7 +227,11 @@ export const deleteReturnedFiller = (restore: RestoreContext): Step =>
 const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const { options, sharing } = restore
   const plan = restore.plan.value()
-  const source: LoadSource = { options, stored: await openStoredPartitions(restore, world, signal) }
+  const source: LoadSource = {
+    options,
+    stored: await openStoredPartitions(restore, world, signal),
+    findBacklog: createBacklogFinder(await readChosenMetadata(restore, world, signal)),
+  }
   const { shards = 1 } = options
   if (options.pods !== undefined) {
     if (sharing?.loaders === undefined)

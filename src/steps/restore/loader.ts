@@ -4,6 +4,7 @@
 // 1. Wait until the followers have every record that the leaders have.
 // 2. Read the end offset of each partition, and check that its records are those of the backup.
 // 3. Load the remaining records from there, `_schemas` first.
+
 import { estimateFeedMemory, openPartitionFeed } from '../../backup/restore/batch-feed.ts'
 import { keepBoundaryRecords, readRestoreCheckpoint } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/load.ts'
@@ -11,6 +12,7 @@ import { adviseOnForeignRecords, type RestoreOptions } from '../../backup/restor
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { countRepackThreads } from '../../backup/restore/repack-threads.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
+import type { BacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -199,6 +201,7 @@ export const waitForHighWatermarks = async (
 export interface LoadSource {
   readonly options: Pick<RestoreOptions, 'toTime' | 'bytesPerSecond'>
   readonly stored: StoredPartitions
+  readonly findBacklog: BacklogFinder
   readonly watch?: ClientWriteWatch | undefined
 }
 
@@ -303,6 +306,7 @@ export const loadPlannedPartitions = async (
           alreadyLoaded,
           timeLimit,
           threads,
+          source.findBacklog(plan),
         ),
     }
   }

@@ -6,6 +6,7 @@ import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { type BackupMetadata, getBackupStatus } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
+import { sumOverSegment } from '../../backup/read/segment-parts.ts'
 import { readBatchShapes } from '../../backup/restore/batch-shapes.ts'
 import {
   isSameRecordContent,
@@ -188,7 +189,7 @@ const computeTimeCut = async (
     if (!isAllKept) {
       const { bytes, release } = await archive.segment(partition, segment, signal)
       try {
-        kept = countRecordsUpTo(bytes, toTime)
+        kept = await sumOverSegment(bytes, (batches) => countRecordsUpTo(batches, toTime))
         // Records left out in the middle of a segment leave gaps, unless all kept records come first in the segment.
         if (kept > 0 && kept < segment.records) tail &&= isKeptPrefix(bytes, toTime, kept)
       } finally {
@@ -517,7 +518,11 @@ export const resolveRestorePlan = async (
     defaults: predictBrokerDefaults(contents, getRebuiltContents === null ? null : metadata.brokerSettings),
     countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
   })
-  const shapes = await readBatchShapes(restoresData({ options }) ? [...backupPartitions.values()] : [], signal)
+  const shapes = await readBatchShapes(
+    restoresData({ options }) ? [...backupPartitions.values()] : [],
+    signal,
+    metadata,
+  )
   const input = {
     options,
     shapes,

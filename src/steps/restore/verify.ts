@@ -133,7 +133,7 @@ const recordsDeletedError = (plan: PartitionRestorePlan, { start }: OffsetExtent
  */
 export const compareBoundaryRecords = async (
   world: CompareWorld,
-  { options, stored }: LoadSource,
+  { options, stored }: Pick<LoadSource, 'options' | 'stored'>,
   plans: readonly PartitionRestorePlan[],
   signal: AbortSignal,
 ) => {

@@ -1,6 +1,7 @@
 // A worker of a sharded restore. A worker is a process that was started with a flag such as `--shard 2/4`, or a
 // Kubernetes pod. It waits until the coordinator has published a plan in the backup store, claims its shard, and loads
 // that shard's partitions. These are steps 4 to 7 of the protocol in coordinator.ts.
+
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
@@ -18,6 +19,7 @@ import {
   type ShardedLoad,
   type ShardedLoadPlan,
 } from '../../backup/restore/shard-markers.ts'
+import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { unique } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
@@ -230,6 +232,7 @@ const loadShard = async (
   const source = {
     options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) },
     stored: backupPartitions,
+    findBacklog: createBacklogFinder(await chain.archives.at(-1)?.metadata(signal)),
   }
   const lease = new LoadWriteLease(load, cluster, ports)
   try {

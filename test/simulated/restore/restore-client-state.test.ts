@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../../src/backup/read/read-archive.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { walkBatches } from '../../../src/model/batches/batch.ts'
 import { unknown } from '../../../src/model/known.ts'
 import type { ClientSettings } from '../../../src/ports/kafka-backup.ts'
 import { valueOr } from '../../helpers/facts.ts'
@@ -58,6 +59,27 @@ describe('a share group in a backup', () => {
       expect((await archive.metadata(NO_ABORT)).groups).toContainEqual(
         expect.objectContaining({ group: 'workers', offsets: [] }),
       )
+    },
+  )
+
+  it.each(['auto', 'mapped'] as const)(
+    'keeps the batches that it has not finished, with --offsets %s',
+    async (offsets) => {
+      const [source, target] = [await openSource(), openTarget()]
+      const ahead = { topic: 'orders', partition: 1, offset: 110n, leaderEpoch: -1, metadata: null }
+      await source.write.restore.setShareGroupOffsets('faster', [ahead], NO_ABORT)
+      await transfer(source, target, { offsets })
+
+      const store = createMemoryStore()
+      const restored = await openArchive(store, await backUpSimulation(target, store), null, NO_ABORT)
+      const countBatchRecords = async (topic: string, partition: number) => {
+        const row = restored.manifest.partitions.find((each) => each.topic === topic && each.partition === partition)!
+        const { bytes } = await restored.segment(row, row.segments[0]!, NO_ABORT)
+        return Array.from(walkBatches(bytes), ({ count }) => count)
+      }
+      expect(await countBatchRecords('orders', 1)).toEqual([30, 10, 10, 10, 10, 10])
+      expect(await countBatchRecords('orders', 0)).toEqual(Array(10).fill(10))
+      expect(await countBatchRecords('people', 0)).toEqual([30])
     },
   )
 

@@ -14,9 +14,10 @@ const RECORDS = 2100
 it.each([
   ['merged', 3500, 0],
   ['merged', 3500, 3601],
+  ['unmerged', 1100, 3601],
   ['unchanged', 100_000, 0],
   ['unchanged', 1_500_000, 1700],
-])('feeds %s batches of %i bytes from record %i on', async (_, maxBytes, from) => {
+])('feeds %s batches of %i bytes from record %i on', async (kind, maxBytes, from) => {
   const held = { now: 0, most: 0 }
   const segments = Array.from({ length: SEGMENTS }, (_, index) => {
     const records = Array.from({ length: RECORDS }, (_, at) =>
@@ -35,7 +36,13 @@ it.each([
     return { archive: { segment }, segment: { records: RECORDS, batches: batches.length, bytes: bytes.length } }
   })
 
-  const feed = openPartitionFeed({ segments: segments as unknown as StoredSegment[] }, from, null)
+  const feed = openPartitionFeed(
+    { segments: segments as unknown as StoredSegment[] },
+    from,
+    null,
+    0,
+    kind === 'unmerged' ? 0n : undefined,
+  )
   const times: unknown[] = []
   while (await feed.load(NO_ABORT)) {
     await new Promise(setImmediate)

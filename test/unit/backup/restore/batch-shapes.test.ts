@@ -52,13 +52,14 @@ const SHAPE = {
   bytes: 400,
   batches: 1,
   records: 2,
+  backlogBatches: 0,
   codec: CODEC_LZ4,
   expansion: 1.5,
   isRepacked: true,
   isGuessed: false,
 }
 
-it.each([{ batches: 2 }, { records: 4 }, { codec: CODEC_GZIP }, { expansion: 3 }])(
+it.each([{ batches: 2 }, { records: 4 }, { backlogBatches: 1 }, { codec: CODEC_GZIP }, { expansion: 3 }])(
   'weighs the same bytes more with %o',
   (change) => {
     expect(computeLoadWeight({ ...SHAPE, ...change })).toBeGreaterThan(computeLoadWeight(SHAPE))

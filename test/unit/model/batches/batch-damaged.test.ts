@@ -6,7 +6,11 @@ import { compressSync } from 'snappy'
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import { decompressRecords, MAX_UNCOMPRESSED_BYTES } from '../../../../src/model/batches/compression.ts'
+import {
+  compressRecords,
+  decompressRecords,
+  MAX_UNCOMPRESSED_BYTES,
+} from '../../../../src/model/batches/compression.ts'
 import { buildRecordBatch, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { makeStoredRecord } from '../../../helpers/batches.ts'
 import { fuzzParser } from '../../../helpers/fuzz.ts'

@@ -3,6 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { createHash, randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
+import { splitByExpandedSize } from '../../../../src/backup/read/segment-parts.ts'
 import { buildLoadModeConfigs } from '../../../../src/backup/restore/topic-configs.ts'
 import {
   BATCH_ATTRIBUTE,
@@ -10,9 +11,9 @@ import {
   type BatchView,
   walkBatches,
 } from '../../../../src/model/batches/batch.ts'
-import { CODEC_ZSTD } from '../../../../src/model/batches/compression.ts'
+import { CODEC_ZSTD, MAX_EXPANDED_BYTES } from '../../../../src/model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
-import type { RepackOptions } from '../../../../src/model/batches/repack.ts'
+import { type RepackOptions, repackBatches } from '../../../../src/model/batches/repack.ts'
 import { MIB } from '../../../../src/units.ts'
 import { makeStoredRecord, repackAll, updateBatchCrc } from '../../../helpers/batches.ts'
 
@@ -219,4 +220,41 @@ it('keeps a batch within the limit of the load, although it grows when kdr encod
   const [sent] = repackAll([updateBatchCrc(stored)])
   expect(sent?.batch.length).toBeGreaterThan(stored.length + MIB)
   expect(sent?.batch.length).toBeLessThan(Number(buildLoadModeConfigs({}, stored.length, null)['max.message.bytes']))
+})
+
+describe.each([0, 1, 2, 3, 4])('the backlog of a share group, with codec %i', (codec) => {
+  const makeLog = () => range(0, 6).map((at) => batch(at * 4, at * 4 + 3, { codec, size: 200 }))
+  const count = (batches: readonly Buffer[], options: Partial<RepackOptions> = {}) =>
+    read(batches, { unmergedFrom: 10n, ...options }).pieces.map((piece) => piece.count)
+
+  it('keeps its batches, from the one with the first unfinished record on', () => {
+    expect(count(makeLog())).toEqual([6, 3, 3, 3, 3])
+    expect(count(makeLog(), { unmergedFrom: 11n })).toEqual([9, 3, 3, 3])
+  })
+
+  it('keeps apart the batches that must be written again', () => {
+    expect(count(makeLog().map(hollow))).toEqual([6, 3, 3, 3, 3])
+    expect(count(makeLog().map((each) => withAttribute(each, BATCH_ATTRIBUTE.logAppendTime)))).toEqual([6, 3, 3, 3, 3])
+    expect(count(makeLog().map(hollow), { skip: 7, toTime: T0 + 20 })).toEqual([2, 3, 3, 1])
+  })
+})
+
+describe.each([1, 2, 3, 4])('records that codec %i shrinks very much', (codec) => {
+  const makeLog = () => range(0, 200).map((at) => hollow(batch(at, at + 1, { codec, size: 160_000 })))
+
+  it('are repacked a few megabytes at a time, and all arrive', () => {
+    const log = makeLog()
+    const { batches } = repackBatches(Buffer.concat(log), { averageBatchBytes: 1000, skip: 0, toTime: null })
+    const records = batches.reduce((sum, each) => sum + each.count, 0)
+    // Every fifth record has no value.
+    expect(records * 0.8 * 160_000).toBeLessThan(1.5 * MAX_EXPANDED_BYTES)
+    expect(read(log).times).toEqual(range(0, 200))
+  })
+
+  it('are decoded a few megabytes at a time', async () => {
+    const [segment, parts] = [Buffer.concat(makeLog()), [] as Buffer[]]
+    for await (const part of splitByExpandedSize(segment)) parts.push(part)
+    expect(parts.length).toBeGreaterThanOrEqual(3)
+    expect(Buffer.concat(parts).equals(segment)).toBe(true)
+  })
 })

@@ -36,8 +36,17 @@ const closing = (home) => () => {
     )
 }
 
-/** `words`: what a reader has to know about this machine's figures. */
-export const openMachine = () => {
+const findNode = (major) => {
+  const node = process.versions.node.startsWith(`${major}.`) ? process.execPath : otherNode(major)
+  if (node === null) throw new Error(`npm cannot install node@${major}`)
+  return node
+}
+
+/**
+ * `words`: what a reader has to know about this machine's figures. `baseline` and `onNode` are the same machine with
+ * another version of kdr or of Node.
+ */
+export const openMachine = (baseline) => {
   const newest = otherNode(24)
   const node = newest ?? process.execPath
   const version = execFileSync(node, ['--version'], { encoding: 'utf8' }).trim()
@@ -50,24 +59,29 @@ export const openMachine = () => {
    * runs, too.
    */
   const peaks = new Map()
-  const kdr = async (args, more) => {
-    const used = await run([...program, ...args], more)
+  const createKdr = (name, argv) => async (args, more) => {
+    const used = await run([...argv, ...args], more)
     const command = args.slice(0, ['backup', 'lab', 'runs', 'config'].includes(args[0]) ? 2 : 1).join(' ')
-    if (command !== 'lab up') peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
+    if (argv === program && command !== 'lab up') peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
     console.error(
-      `  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s (main thread ${used.main.toFixed(2)} s), ${Math.round(used.rss)} MiB`,
+      `  ${name} ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s (main thread ${used.main.toFixed(2)} s), ${Math.round(used.rss)} MiB`,
     )
     return used
   }
-  return {
+  const machine = {
     home,
     node,
     program,
     run,
-    kdr,
+    kdr: createKdr('kdr', program),
     peaks,
     onDisk: statfsSync(home).type !== TMPFS,
     words: `Node ${version}, ${newest === null ? 'because npm cannot install node@24' : 'with its compile cache'}`,
     close: closing(home),
+  }
+  return {
+    ...machine,
+    baseline: baseline && { ...machine, kdr: createKdr('baseline', [node, baseline]) },
+    onNode: (major) => ({ ...machine, kdr: createKdr(`Node ${major}: kdr`, [findNode(major), KDR]) }),
   }
 }

@@ -82,3 +82,12 @@ export const measureInTurn = async (rounds, runs, warm = 0) => {
 /** The same with only the time by the clock. */
 export const inTurn = async (rounds, runs, { warm = 1 } = {}) =>
   mapValues(await measureInTurn(rounds, runs, warm), ({ wall }) => wall)
+
+/** The runs `ours` and, with --baseline, `baseline`. `create` gets the machine and the name of each. */
+export const withBaseline = (machine, create) => ({
+  ours: create(machine, 'ours'),
+  ...(machine.baseline && { baseline: create(machine.baseline, 'baseline') }),
+})
+
+/** kdr may need this many times as long as the baseline. */
+export const BASELINE_TARGET = 1.1

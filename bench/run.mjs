@@ -11,7 +11,7 @@ import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { openLab } from './lab.mjs'
 import { openMachine } from './machine.mjs'
-import { stopped } from './measure.mjs'
+import { BASELINE_TARGET, stopped } from './measure.mjs'
 import { backup, keyBackup } from './parts/backup.mjs'
 import { brokerStarts } from './parts/broker-starts.mjs'
 import { comparison } from './parts/comparison.mjs'
@@ -29,8 +29,8 @@ import { memory } from './parts/memory.mjs'
 import { protect, requests } from './parts/protect.mjs'
 import { recover } from './parts/recover.mjs'
 import { restore } from './parts/restore.mjs'
-import { restoreMemory } from './parts/restore-memory.mjs'
-import { SHAPE_NAMES, shapes, shapesScale } from './parts/shapes.mjs'
+import { compressible, restoreMemory } from './parts/restore-memory.mjs'
+import { SHAPE_NAMES, shapes, shapesScale, zstdNodes } from './parts/shapes.mjs'
 import { start } from './parts/start.mjs'
 import { traffic } from './parts/traffic.mjs'
 import { week } from './parts/week.mjs'
@@ -57,6 +57,8 @@ const PARTS = {
   limits,
   delay,
   'restore-memory': () => restoreMemory,
+  compressible,
+  'zstd-nodes': zstdNodes,
   shapes,
   'shapes-scale': shapesScale,
   workers,
@@ -122,6 +124,7 @@ const read = () => {
   if (!(minutes >= 1)) throw new Error(`--minutes ${values.minutes}: write a number, at least 1`)
   return {
     sizes,
+    baseline: readKeyOptions(values).baseline,
     rows: parts.flatMap((part) =>
       PARTS[part]({ codecs, shapes: shapeNames, terabytes, minutes, ...readKeyOptions(values) }),
     ),
@@ -139,6 +142,9 @@ const measureRows = async (machine, { sizes, rows }) => {
       if (figures.theirs <= 0 || figures.ours / figures.theirs < 0)
         throw new Error('the compared work is smaller than the noise: use more records')
       done.push({ ...about, ...figures })
+      if (figures.baseline === undefined) return
+      const what = `${row.what.split(' ÷ ')[0]} ÷ the baseline`
+      done.push({ what, partitions, target: BASELINE_TARGET, ours: figures.ours, theirs: figures.baseline })
     } catch (error) {
       done.push({ ...about, why: error.message })
     }
@@ -170,7 +176,7 @@ try {
 } catch (error) {
   usage(error.message)
 }
-const machine = openMachine()
+const machine = openMachine(asked.baseline)
 try {
   const rows = await measureRows(machine, asked)
   console.log(

@@ -3,13 +3,13 @@ import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { createKey } from '../key.mjs'
 import { NAME } from '../lab.mjs'
-import { inTurn } from '../measure.mjs'
+import { inTurn, withBaseline } from '../measure.mjs'
 import { consume, readLog, SIZE, withRecords } from '../records.mjs'
 
 /** Each writes to an empty place, after disks have finished what the one before it left to them. */
 const measureBoth = (machine, lab, codec, { env, rounds = 7 }) =>
   withRecords(lab, codec, async (topic) => {
-    const { home, run, kdr } = machine
+    const { home, run } = machine
     const place = path.join(home, 'backup')
     const fresh = (measured) => async () => {
       rmSync(place, { recursive: true, force: true })
@@ -18,8 +18,10 @@ const measureBoth = (machine, lab, codec, { env, rounds = 7 }) =>
       return measured()
     }
     const runs = {
-      ours: fresh(() =>
-        kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json'], { env }),
+      ...withBaseline(machine, ({ kdr }) =>
+        fresh(() =>
+          kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json'], { env }),
+        ),
       ),
       theirs: fresh(() => consume(lab, topic)),
     }
@@ -43,19 +45,21 @@ const whole = {
   lab: 'each size',
   unit: 's',
   target: () => undefined,
-  run: ({ home, kdr }, { partitions }) => {
-    const ours = (round) =>
-      kdr([
-        'backup',
-        'create',
-        '--cluster',
-        NAME,
-        '--store',
-        path.join(home, `whole-${partitions}-${round}`),
-        '--output',
-        'json',
-      ])
-    return inTurn(3, { ours }, { warm: 0 })
+  run: (machine, { partitions }) => {
+    const backUp =
+      ({ home, kdr }, name) =>
+      (round) =>
+        kdr([
+          'backup',
+          'create',
+          '--cluster',
+          NAME,
+          '--store',
+          path.join(home, `whole-${partitions}-${name}-${round}`),
+          '--output',
+          'json',
+        ])
+    return inTurn(3, withBaseline(machine, backUp), { warm: 0 })
   },
 }
 
@@ -64,6 +68,7 @@ export const keyBackup = ({ rounds }) => [
     what: `time of a backup of ${SIZE} to a folder, with a key ÷ ConsumerPerformance`,
     lab: 'once',
     target: () => 0.8,
+    limit: { most: 1.05 },
     run: async (machine, lab) => large('lz4').run(machine, lab, { env: (await createKey(machine)).env, rounds }),
   },
 ]

@@ -1,7 +1,7 @@
 // A backup and a restore through an S3 server whose answers come late, beside the same without that delay.
 import { withStore } from '../bucket.mjs'
 import { NAME } from '../lab.mjs'
-import { inTurn } from '../measure.mjs'
+import { inTurn, withBaseline } from '../measure.mjs'
 import { readLog, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 const DELAY_MS = 30
@@ -10,16 +10,19 @@ const ROUNDS = 3
 const measureBoth = (machine, lab, topic) =>
   withStore(machine, [DELAY_MS, 0], async ([slow, fast]) => {
     const compare = (run) =>
-      inTurn(ROUNDS, { ours: (round) => run(`slow-${round}`, slow), theirs: (round) => run(`fast-${round}`, fast) })
-    const create = await compare(async (name, env) => {
+      inTurn(ROUNDS, {
+        ...withBaseline(machine, (version, name) => (round) => run(version, `${name}-${round}`, slow)),
+        theirs: (round) => run(machine, `fast-${round}`, fast),
+      })
+    const create = await compare(async (version, name, env) => {
       await machine.run(['sync'])
       await readLog(machine, topic)
       const flags = ['--cluster', NAME, '--store', `s3://bench/${name}`, '--topic', topic, '--output', 'json']
-      return machine.kdr(['backup', 'create', ...flags], { env })
+      return version.kdr(['backup', 'create', ...flags], { env })
     })
-    const restore = await compare(async (name, env) => {
+    const restore = await compare(async (version, name, env) => {
       await machine.run(['sync'])
-      return restoreLatest(machine, `s3://bench/${name}`, `${name}-`, env).finally(() => lab.remove(`${name}-`))
+      return restoreLatest(version, `s3://bench/${name}`, `${name}-`, env).finally(() => lab.remove(`${name}-`))
     })
     return { create, restore }
   })

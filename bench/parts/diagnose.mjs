@@ -9,6 +9,7 @@ export const diagnose = [
     what: '`kdr diagnose` ÷ `kafka-topics --describe`',
     lab: 'each size',
     target: (partitions) => TARGETS[partitions],
+    limit: { most: 0.8 },
     run: ({ kdr }, lab) => {
       const runs = {
         ours: () => kdr(['diagnose', '--cluster', NAME, '--output', 'json']),

@@ -93,6 +93,7 @@ const toRows = (measure, options, rows) => {
 const MAIN_THREAD_ROW = {
   what: `main thread of a restore of ${SIZE} ÷ that of the baseline`,
   target: 0.11,
+  limit: { most: 1.1 },
   pick: ({ restore }) => ({ ours: restore.keyed.main, theirs: restore.baseline.main }),
 }
 
@@ -101,11 +102,13 @@ export const keyCpu = (options) =>
     ...['backup', 'restore'].map((kind) => ({
       what: `CPU that a key adds to a ${kind} of ${SIZE} ÷ the \`age\` program`,
       target: 2,
+      ...(kind === 'backup' && { limit: { most: 3.7 } }),
       pick: ({ [kind]: { keyed, plain }, age }) => ({ ours: keyed.cpu - plain.cpu, theirs: age[kind].cpu }),
     })),
     {
       what: `CPU of a restore of ${SIZE} ÷ one from a folder without a key`,
       target: 1.7,
+      limit: { most: 2.2 },
       pick: ({ restore }) => ({ ours: restore.keyed.cpu, theirs: restore.folder.cpu }),
     },
     ...(options.baseline ? [MAIN_THREAD_ROW] : []),
@@ -113,6 +116,7 @@ export const keyCpu = (options) =>
       what: `memory of a restore of ${SIZE}`,
       unit: 'MiB',
       target: 300,
+      limit: { most: 350 },
       pick: ({ restore }) => ({ ours: restore.keyed.rss }),
     },
   ])
@@ -135,6 +139,7 @@ export const keyScale = (options) => {
       what: `error of the forecast for ${gigabytes} GB`,
       unit: '%',
       target: 30,
+      limit: { most: 45 },
       pick: ({ forecast, large }) => {
         if (typeof forecast !== 'number') throw new Error('the dry run has no forecast')
         return { ours: (100 * Math.abs(forecast - large.wall)) / large.wall }

@@ -81,7 +81,10 @@ const rowsOf = (codec) => {
   })
   const [backup, restore] = ['create', 'restore'].map((command) => `\`kdr backup ${command}\` of ${SIZE}, ${codec}`)
   return [
-    row(`${backup} ÷ plainest reader that computes the checksums`, ['backup', 'reader'], 1.3),
+    {
+      ...row(`${backup} ÷ plainest reader that computes the checksums`, ['backup', 'reader'], 1.3),
+      limit: { most: 1.8 },
+    },
     row(`${restore} ÷ plainest writer that checks them first`, ['restore', 'writer'], 1.25),
   ]
 }

@@ -1,21 +1,23 @@
 // The memory of a restore, for the shapes of topics that need the most.
-import { rmSync } from 'node:fs'
+import { randomBytes } from 'node:crypto'
+import { rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { produce, RECORDS, restoreLatest } from '../records.mjs'
 
 const SHAPES = [
-  { partitions: 48, codec: 'lz4', size: 1024, batch: 16_384, records: RECORDS },
+  { partitions: 48, codec: 'lz4', size: 1024, batch: 16_384, records: RECORDS, limit: { most: 350 } },
   { partitions: 300, codec: 'none', size: 100, batch: 16_384, records: 4 * RECORDS },
   // kdr decodes such batches, and compresses them together.
   { partitions: 300, codec: 'lz4', size: 100, batch: 2048, records: 2 * RECORDS },
 ]
 
-export const restoreMemory = SHAPES.map(({ partitions, codec, ...shape }, at) => ({
+export const restoreMemory = SHAPES.map(({ partitions, codec, limit, ...shape }, at) => ({
   what: `Peak memory of a restore: ${partitions} partitions, records of ${shape.size} bytes, batches of ${shape.batch / 1024} KiB, ${codec}`,
   lab: 'once',
   unit: 'MiB',
   target: () => 300,
+  limit,
   run: async (machine, lab) => {
     const topic = `shape-${at}`
     const store = path.join(machine.home, topic)
@@ -30,3 +32,52 @@ export const restoreMemory = SHAPES.map(({ partitions, codec, ...shape }, at) =>
     }
   },
 }))
+
+/** Each record is a batch of less than 4 KiB, which a restore merges. Its `noise` bytes do not shrink. */
+const COMPRESSIBLE = [
+  { ratio: 10, size: 20_000, noise: 1800, records: RECORDS / 500 },
+  { ratio: 200, size: 160_000, noise: 100, records: RECORDS / 1250 },
+]
+const NODES = [20, 24]
+
+/** Returns the peak memory on each Node. */
+const restoreCompressible = async (machine, lab, { ratio, size, noise, records }) => {
+  const prefix = `shrinks-${ratio}-`
+  const [store, file] = ['store', 'rows'].map((name) => path.join(machine.home, `${prefix}${name}`))
+  const topics = Array.from({ length: 12 }, (_, at) => `${prefix}${at}`)
+  const makeRow = () => `${randomBytes(noise).toString('base64').slice(0, noise).padEnd(size, '0.0,')}\n`
+  try {
+    writeFileSync(file, Array.from({ length: records }, makeRow).join(''))
+    await lab.create(
+      topics.map((topic) => `${topic}:1:1`),
+      0,
+    )
+    for (const [at, topic] of topics.entries()) {
+      const batches = ['-z', at % 2 === 0 ? 'lz4' : 'zstd', '-X', 'batch.num.messages=1']
+      await machine.run(['kcat', '-b', lab.bootstrap, '-P', '-t', topic, ...batches, '-l', file])
+    }
+    await machine.kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--topic', `${prefix}*`])
+    const peaks = {}
+    for (const node of NODES)
+      peaks[node] = (await restoreLatest(machine.onNode(node), store, `${prefix}on-${node}-`)).rss
+    return peaks
+  } finally {
+    for (const each of [store, file]) rmSync(each, { recursive: true, force: true })
+    await lab.remove(prefix)
+  }
+}
+
+export const compressible = () =>
+  COMPRESSIBLE.flatMap((shape) => {
+    let peaks = null
+    return NODES.map((node) => ({
+      what: `Peak memory of a restore whose records shrink ${shape.ratio} times, Node ${node}`,
+      lab: 'once',
+      unit: 'MiB',
+      target: () => 450,
+      run: async (machine, lab) => {
+        peaks ??= restoreCompressible(machine, lab, shape)
+        return { ours: (await peaks)[node] }
+      },
+    }))
+  })

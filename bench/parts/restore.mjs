@@ -2,7 +2,7 @@
 // restoring 1 GB beside Kafka's benchmark of producers.
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
-import { inTurn } from '../measure.mjs'
+import { inTurn, withBaseline } from '../measure.mjs'
 import { emptyTopic, produce, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 /** Backs the topics up and measures both in turn. Each gets a prefix for its own topics, which are removed after it. */
@@ -11,13 +11,15 @@ const besideBackup = async (machine, lab, topics, theirs) => {
   const store = path.join(home, `of-${lab.partitions}-${topics.replace('*', '')}`)
   await kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--output', 'json', '--topic', topics])
   // Each round has its own prefix: kdr remembers what it has restored, and does not load deleted records again.
-  const alone = (measured) => async (round) => {
-    const prefix = `again-${lab.partitions}-${round}-`
+  const alone = (name, measured) => async (round) => {
+    const prefix = `again-${lab.partitions}-${name}-${round}-`
     await run(['sync'])
     return measured(prefix).finally(() => lab.remove(prefix))
   }
-  const ours = (prefix) => restoreLatest(machine, store, prefix)
-  return inTurn(3, { ours: alone(ours), theirs: alone(theirs) }, { warm: 0 })
+  const versions = withBaseline(machine, (version, name) =>
+    alone(name, (prefix) => restoreLatest(version, store, prefix)),
+  )
+  return inTurn(3, { ...versions, theirs: alone('theirs', theirs) }, { warm: 0 })
 }
 
 const small = {

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { repeatLogAsBackup } from '../archive.mjs'
 import { NAME } from '../lab.mjs'
-import { median, stopped } from '../measure.mjs'
+import { BASELINE_TARGET, measureInTurn, median, stopped } from '../measure.mjs'
 import { RECORDS, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 const SHAPE_RECORDS = 0.6 * RECORDS
@@ -14,16 +14,19 @@ const SHAPE_RECORDS = 0.6 * RECORDS
 const small = (codec, other = codec) => ({ codec, producers: [`${other}:560`, `${codec}:700`] })
 const large = (codec) => ({ codec, producers: [`${codec}:16384`] })
 
-/** `target`: the processor time of a restore ÷ kcat's. Only small, compressed batches have targets beside kcat. */
+/**
+ * `target`: the processor time of a restore ÷ kcat's. Only small, compressed batches have targets beside kcat. `limits`
+ * are for the figures that have never met their targets.
+ */
 const SHAPES = [
   { name: 'none', ...small('none') },
   { name: 'lz4', ...small('lz4'), target: 0.7 },
-  { name: 'snappy', ...small('snappy'), target: 0.7 },
+  { name: 'snappy', ...small('snappy'), target: 0.7, limits: { restore: { most: 1.05 } } },
   { name: 'zstd', ...small('zstd'), target: 1 },
-  { name: 'gzip', ...small('gzip'), target: 1 },
-  { name: 'alternating', ...small('lz4', 'none'), target: 0.7 },
+  { name: 'gzip', ...small('gzip'), target: 1, limits: { forecast: { least: 0.45 } } },
+  { name: 'alternating', ...small('lz4', 'none'), target: 0.7, limits: { restore: { most: 1 } } },
   { name: 'transactional', ...small('lz4'), target: 0.7, mode: 'transactional' },
-  { name: '200-partitions', ...small('lz4'), target: 0.7, partitions: 200 },
+  { name: '200-partitions', ...small('lz4'), target: 0.7, partitions: 200, limits: { main: { most: 3.5 } } },
   { name: 'append-time', ...large('lz4'), config: 'message.timestamp.type=LogAppendTime' },
   {
     name: 'compacted',
@@ -108,7 +111,17 @@ const measureReferences = async (machine, lab) => {
   return { start, usual }
 }
 
-const measureShape = async (machine, lab, shape) => {
+/** Measures kdr and the baseline in turn. Each goes first in every other round. */
+const measureVersions = async (machine, topic, rounds) => {
+  const measured = { ours: [], theirs: [] }
+  const versions = Object.entries({ ours: machine, theirs: machine.baseline })
+  for (let round = 0; round < rounds; round += 1)
+    for (const [name, version] of round % 2 === 0 ? versions : versions.toReversed())
+      measured[name].push(await measureKdr(version, topic, `${name}-${round}`))
+  return measured
+}
+
+const measureShape = async (machine, lab, shape, rounds) => {
   const topic = `shape-${shape.name}`
   try {
     await writeShape(lab, topic, shape, SHAPE_RECORDS)
@@ -118,7 +131,7 @@ const measureShape = async (machine, lab, shape) => {
     const measured = await measureKdr(machine, topic)
     if ((await readRows(machine, lab, `${topic}-again-${topic}`)).checksum !== read.checksum)
       throw new Error('the restored topic has other records')
-    return { ...measured, read, write }
+    return { ...measured, read, write, versions: machine.baseline && (await measureVersions(machine, topic, rounds)) }
   } finally {
     await lab.remove(topic)
   }
@@ -146,14 +159,34 @@ const besideForecast = (own, { usual }) => ({
   theirs: own.seconds,
 })
 
-const listFigures = ({ target }) => [
+const listFigures = ({ target, limits = {} }) => [
   { what: 'CPU of a backup ÷ kcat reading', most: target && 1, pick: besideKcat('backup', 'read') },
   { what: 'CPU of a verification ÷ kcat reading', pick: besideKcat('verify', 'read') },
-  { what: 'CPU of a restore ÷ kcat reading and writing', most: target, pick: besideKcat('restore', 'read', 'write') },
+  {
+    what: 'CPU of a restore ÷ kcat reading and writing',
+    most: target,
+    limit: limits.restore,
+    pick: besideKcat('restore', 'read', 'write'),
+  },
   { what: 'CPU of a restore for each GB ÷ usual records', pick: besideUsual('cpu') },
-  { what: 'main thread for each GB ÷ usual records', most: target && 2, pick: besideUsual('main') },
-  { what: 'forecast ÷ time of the load', least: 0.67, most: 1.5, pick: besideForecast },
+  { what: 'main thread for each GB ÷ usual records', most: target && 2, limit: limits.main, pick: besideUsual('main') },
+  { what: 'forecast ÷ time of the load', least: 0.67, most: 1.5, limit: limits.forecast, pick: besideForecast },
 ]
+
+/** These include the start of kdr, because a difference of two times varies by more than the target allows. */
+const BASELINE_FIGURES = [
+  ['CPU of a backup', 'backup', 'cpu'],
+  ['CPU of a verification', 'verify', 'cpu'],
+  ['CPU of a restore', 'restore', 'cpu'],
+  ['main thread of a restore', 'restore', 'main'],
+].map(([what, kind, time]) => ({
+  what: `${what} ÷ the baseline`,
+  most: BASELINE_TARGET,
+  pick: ({ versions }) => {
+    const [ours, theirs] = [versions.ours, versions.theirs].map((all) => median(all.map((each) => each[kind][time])))
+    return { ours, theirs }
+  },
+}))
 
 export const SHAPE_NAMES = SHAPES.map(({ name }) => name)
 
@@ -161,18 +194,62 @@ export const shapes = (options) => {
   let references = null
   return SHAPES.filter(({ name }) => options.shapes.includes(name)).flatMap((shape) => {
     let series = null
-    return listFigures(shape).map(({ what, least, most, pick }) => ({
+    const figures = [...listFigures(shape), ...(options.baseline ? BASELINE_FIGURES : [])]
+    return figures.map(({ what, least, most, limit, pick }) => ({
       what: `${shape.name}: ${what}`,
       lab: 'once',
       least,
+      limit,
       target: () => most,
       run: async (machine, lab) => {
         references ??= measureReferences(machine, lab)
-        series ??= references.then(() => measureShape(machine, lab, shape))
+        series ??= references.then(() => measureShape(machine, lab, shape, options.rounds))
         return pick(await series, await references)
       },
     }))
   })
+}
+
+/** Restores a topic on both Nodes in turn, and returns their processor times. */
+const measureOnNodes = async (machine, topic, rounds) => {
+  const store = path.join(machine.home, topic)
+  const restoreOn = (node) => (round) => restoreLatest(machine.onNode(node), store, `${topic}-on-${node}-${round}-`)
+  try {
+    await machine.kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--topic', topic])
+    const { ours, theirs } = await measureInTurn(rounds, { ours: restoreOn(20), theirs: restoreOn(24) })
+    return { ours: ours.cpu, theirs: theirs.cpu }
+  } finally {
+    rmSync(store, { recursive: true, force: true })
+  }
+}
+
+const measureZstd = async (machine, lab, rounds) => {
+  const topic = 'small-zstd'
+  try {
+    await writeShape(lab, topic, small('zstd'), SHAPE_RECORDS)
+    await readRows(machine, lab, topic)
+    await kcat(machine, lab, `-P -t ${topic}-copy -z zstd -X batch.num.messages=3 -l "$2"`)
+    return {
+      Java: await measureOnNodes(machine, topic, rounds),
+      librdkafka: await measureOnNodes(machine, `${topic}-copy`, rounds),
+    }
+  } finally {
+    await lab.remove(topic)
+  }
+}
+
+/** The two clients write different frames. The times include the start of kdr. */
+export const zstdNodes = ({ rounds }) => {
+  let series = null
+  return ['Java', 'librdkafka'].map((client) => ({
+    what: `CPU of a restore of small zstd batches from ${client}: Node 20 ÷ Node 24`,
+    lab: 'once',
+    target: () => 1.5,
+    run: async (machine, lab) => {
+      series ??= measureZstd(machine, lab, rounds)
+      return (await series)[client]
+    },
+  }))
 }
 
 /** A producer would need hours for so many small batches. So the backup repeats those of one real log. */

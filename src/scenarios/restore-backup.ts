@@ -45,6 +45,7 @@ import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-confi
 import { createRestoredTopics, deleteReplacedTopics } from '../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../steps/restore/topics-without-records.ts'
 import { tryTarget } from '../steps/restore/trial.ts'
+import { restoreUnknownConfigs } from '../steps/restore/unknown-configs.ts'
 import { protectUnknownRecords } from '../steps/restore/unknown-records.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../steps/restore/verify.ts'
 import { startLoaderPods, stopEarlierLoadsFirst } from '../steps/shards/coordinator.ts'
@@ -175,6 +176,7 @@ const wireRestore = (
       loadRecords(stage),
       compareRestoredRecords(stage),
       restoreTopicConfigs(stage),
+      restoreUnknownConfigs(stage),
       stage.groups.step,
       commitGroupOffsets(stage.groups, stage),
       stage.verified.step,
@@ -184,7 +186,9 @@ const wireRestore = (
     loadRecords: [preserveOffsets(main), loadRecords(main)],
     compareRecords: compareRestoredRecords(main),
 
-    restoreTopicSettings: restoresData(restore) ? restoreTopicConfigs(main) : restoreLiveSettings(restore),
+    restoreTopicSettings: restoresData(restore)
+      ? [restoreTopicConfigs(main), restoreUnknownConfigs(main)]
+      : [...restoreLiveSettings(restore), restoreUnknownConfigs(restore)],
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
     restoreOwnQuotas: quotas.afterLoad,
     handBackToOperator: manageTopics(restore),

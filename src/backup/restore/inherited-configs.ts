@@ -1,7 +1,7 @@
 // Restores the settings that a topic inherited from its old brokers. If the brokers of the cluster that kdr restores
 // into (the target) have another default, kdr sets the old value on the topic. Otherwise a compacted topic might begin
 // to expire, or large records might be refused. All functions are pure.
-import { groupBy } from '../../collections.ts'
+import { groupBy, joinTruncated } from '../../collections.ts'
 import { INHERITED_TOPIC_CONFIGS } from '../../model/contents.ts'
 import { plural } from '../../units.ts'
 import type { TopicToRestore } from '../topic-selection.ts'
@@ -17,6 +17,8 @@ interface InheritanceFacts {
   readonly defaults: BrokerConfigDefaults
   /** The most replicas that this topic gets in the target. */
   readonly countReplicas: (topic: TopicToRestore) => number
+  /** Whether the topic lives on under the backup's id, and gets no records. It keeps following its brokers' defaults. */
+  readonly isLiving?: (topic: TopicToRestore) => boolean
 }
 
 const getTargetValue = (defaults: BrokerConfigDefaults, key: InheritedKey): string => {
@@ -52,10 +54,10 @@ const isNeeded = (
 /** Lists the inherited settings that a topic needs. It lists none if the backup lacks the topic's own settings. */
 const listConfigsToSet = (
   topic: TopicToRestore,
-  { inherited, defaults, countReplicas }: InheritanceFacts,
+  { inherited, defaults, countReplicas, isLiving }: InheritanceFacts,
 ): readonly (readonly [InheritedKey, string])[] => {
   const own = topic.source.configs
-  if (own === null) return []
+  if (own === null || isLiving?.(topic)) return []
   const effective = { ...inherited, ...own }
   return (Object.keys(INHERITED_TOPIC_CONFIGS) as InheritedKey[]).flatMap((key) => {
     const old = inherited[key]
@@ -72,6 +74,19 @@ const describeTargetValue = (defaults: BrokerConfigDefaults, key: InheritedKey):
   defaults === null
     ? " (the new brokers' value is not known)"
     : `, where these brokers have ${getTargetValue(defaults, key)}`
+
+/** Names the defaults that have changed under living topics. */
+const describeChangedDefaults = (
+  topics: readonly TopicToRestore[],
+  { inherited, defaults, isLiving }: InheritanceFacts,
+) =>
+  (Object.keys(INHERITED_TOPIC_CONFIGS) as InheritedKey[]).flatMap((key) => {
+    const [old, present] = [inherited[key], getTargetValue(defaults, key)]
+    if (defaults === null || old === undefined || normalize(key, old) === normalize(key, present)) return []
+    const names = topics.filter((topic) => isLiving?.(topic) && !topic.source.configs?.[key]).map(({ name }) => name)
+    if (names.length === 0) return []
+    return `the brokers' default for ${key} has changed from ${old} to ${present}, and stays so for ${joinTruncated(names, 3)}`
+  })
 
 const MAX_NAMED_TOPICS = 3
 
@@ -98,7 +113,7 @@ export const applyInheritedConfigs = (topics: readonly TopicToRestore[], facts: 
           same.length > MAX_NAMED_TOPICS ? plural(same.length, 'topic') : same.map(({ target }) => target).join(', ')
         return `kdr sets on ${names} what came from the old brokers: ${setting}`
       },
-    )
+    ).concat(describeChangedDefaults(topics, facts))
   }
   return { topics: topics.map(withConfigs), describe }
 }

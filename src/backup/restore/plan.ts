@@ -35,6 +35,7 @@ import {
   describeRetention,
   type ExpiringRecords,
   findExpiringRecords,
+  pickUnknownConfigs,
   UNLIMITED_RETENTION,
 } from './topic-configs.ts'
 
@@ -61,7 +62,13 @@ export interface TopicRestorePlan {
   readonly load: Readonly<Record<string, string>>
   /** The topic's settings after the load. */
   readonly final: Readonly<Record<string, string>>
+  /** The settings that kdr does not know, and tries after the final ones. */
+  readonly unknownConfigs: Readonly<Record<string, string>>
 }
+
+/** Returns `unknownConfigs`, which a plan in the journal of an older kdr lacks. */
+export const getUnknownConfigs = (plan: TopicRestorePlan): TopicRestorePlan['unknownConfigs'] =>
+  'unknownConfigs' in plan ? plan.unknownConfigs : {}
 
 export interface PartitionRestorePlan {
   readonly topic: string
@@ -423,6 +430,7 @@ const planTopic = (
     unsaved: was === 'replace' ? countUnsavedRecords(input, comparison) : null,
     load: fitted?.load ?? buildLoadModeConfigs(final.configs, largestBatch, defaults),
     final: fitted?.final ?? final.configs,
+    unknownConfigs: pickUnknownConfigs(overrides),
   }
 }
 

@@ -44,12 +44,22 @@ export const pickPortableConfigs = (overrides: ReadonlyMap<string, string | null
     [...overrides].flatMap(([key, value]) => (value !== null && PORTABLE_CONFIGS.has(key) ? [[key, value]] : [])),
   )
 
-const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
-  'message.format.version': 'Kafka 4 has no such setting, and Kafka 3 ignores it',
-  'message.downconversion.enable': 'Kafka 4 has no such setting',
-  'leader.replication.throttled.replicas': 'it names replicas of the old cluster',
-  'follower.replication.throttled.replicas': 'it names replicas of the old cluster',
+/** Returns why kdr never restores this setting, or null. */
+const explainDropped = (key: string): string | null => {
+  if (key === 'message.format.version') return 'Kafka 4 has no such setting, and Kafka 3 ignores it'
+  if (key === 'message.downconversion.enable') return 'Kafka 4 has no such setting'
+  if (key.endsWith('.throttled.replicas')) return 'it names replicas of the old cluster'
+  return /placement|leaders\.preference/.test(key) ? 'it names racks of the old cluster' : null
 }
+
+const isUnknownConfig = (key: string): boolean =>
+  !PORTABLE_CONFIGS.has(key) && !TIERING_KEYS.includes(key) && explainDropped(key) === null
+
+/** Returns the settings that kdr does not know. They are no final settings: a step of their own tries them. */
+export const pickUnknownConfigs = (overrides: Readonly<Record<string, string | null>>): TopicConfigValues =>
+  Object.fromEntries(
+    Object.entries(overrides).flatMap(([key, value]) => (value !== null && isUnknownConfig(key) ? [[key, value]] : [])),
+  )
 
 /** The settings of tiered storage. kdr sets them before the load, so that old records can leave the brokers' disks. */
 export const TIERING_KEYS = ['remote.storage.enable', 'local.retention.ms', 'local.retention.bytes']
@@ -113,13 +123,14 @@ export const buildFinalTopicConfigs = (
   const notRestored: NotRestoredItem[] = []
   const reportLost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
   for (const [key, value] of Object.entries(omitLoadMarker(overrides))) {
+    const whyDropped = explainDropped(key)
     if (value === null) reportLost(key, 'the backup does not have its value')
     else if (inUse?.get(key) === value) {
       if (PORTABLE_CONFIGS.has(key)) configs[key] = value
-    } else if (DROPPED_CONFIG_REASONS[key] !== undefined) reportLost(key, DROPPED_CONFIG_REASONS[key])
+    } else if (whyDropped !== null) reportLost(key, whyDropped)
     else if (TIERING_KEYS.includes(key) && hasTieredStorage(defaults)) configs[key] = value
     else if (TIERING_KEYS.includes(key)) reportLost(key, explainNoTiering(defaults))
-    else if (!PORTABLE_CONFIGS.has(key)) reportLost(key, 'kdr does not know its meaning on another cluster')
+    else if (isUnknownConfig(key)) continue
     else if (isUnsupported(defaults, key)) reportLost(key, 'this cluster has no such setting')
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
       configs[key] = String(replicas)

@@ -79,6 +79,7 @@ import { forEachFirstStage, planWatchedStages } from '../../steps/restore/stages
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
 import { createTopicsWithoutRecords, noteDeferredTopics } from '../../steps/restore/topics-without-records.ts'
+import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { stopEarlierLoadsFirst } from '../../steps/shards/coordinator.ts'
 import { parseInstant } from '../../units.ts'
@@ -141,6 +142,7 @@ const loadStage = (stage: WatchedStage): readonly Step[] => [
   deleteReturnedFiller(stage),
   compareRestoredRecords(stage),
   restoreTopicConfigs(stage),
+  restoreUnknownConfigs(stage),
 ]
 
 const restoreGroupsOfStage = (stage: WatchedStage): readonly Step[] => [

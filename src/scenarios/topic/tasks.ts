@@ -26,6 +26,7 @@ import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
+import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 
@@ -75,7 +76,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
       compareRecords: compareRestoredRecords(restore),
 
-      restoreSettings: restoreTopicConfigs(restore),
+      restoreSettings: [restoreTopicConfigs(restore), restoreUnknownConfigs(restore)],
       restoreGroupOffsets: [groups.step, commitGroupOffsets(groups)],
       handBackToOperator: manageTopics(restore),
 

@@ -7,7 +7,7 @@
 // In this file, "operator" always means that program, and its "turn" is one reconciliation.
 
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
-import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { getUnknownConfigs, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { findDeclaredLoss } from '../../backup/restore/topic-configs.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
@@ -334,7 +334,9 @@ export const listUnobservedTopics = ({ plan }: RestoreContext, now: Survey): rea
   })
 
 /** Lists how a topic differs from the backup after the operator has reconciled it. */
-const listDifferences = (now: Survey, { target, final, partitions }: TopicRestorePlan): readonly string[] => {
+const listDifferences = (now: Survey, plan: TopicRestorePlan): readonly string[] => {
+  const { target, partitions } = plan
+  const final = { ...getUnknownConfigs(plan), ...plan.final }
   const current = findTopicOverrides(now, target)
   if (current === null) return ['settings that kdr could not read']
   const count = now.contents.known ? now.contents.value.topics.get(target)?.partitions.length : undefined

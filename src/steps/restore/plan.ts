@@ -512,11 +512,13 @@ export const resolveRestorePlan = async (
     ({ name }) => !opened.has(name) && !grown.has(name) && !(isMerged && name === schemasTopic),
   )
 
+  const ids = new Map(listVisibleTopics(now).flatMap(({ name, id }) => (id === null ? [] : [[name, id]])))
   // A topic has "inherited" the old brokers' defaults. Where the new brokers differ, it gets those values as its own.
   const inherited = applyInheritedConfigs(selected, {
     inherited: metadata.inheritedSettings ?? {},
     defaults: predictBrokerDefaults(contents, getRebuiltContents === null ? null : metadata.brokerSettings),
     countReplicas: ({ source }) => Math.min(options.replicationFactor ?? source.replicationFactor, contents.brokers),
+    isLiving: ({ name, source }) => !restoresData({ options }) && ids.get(name) === source.id,
   })
   const shapes = await readBatchShapes(
     restoresData({ options }) ? [...backupPartitions.values()] : [],
@@ -530,7 +532,7 @@ export const resolveRestorePlan = async (
     partitions,
     contents,
     lossy: chain.lossy,
-    ids: new Map(listVisibleTopics(now).flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))),
+    ids,
     ...(getRebuiltContents === null || hasAnsweringDisks(now)
       ? { disks: listBrokerDisks(now) }
       : { disks: predictEmptyDisks(now), areDisksPredicted: true }),

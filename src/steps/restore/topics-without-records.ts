@@ -22,6 +22,7 @@ import {
   restoresMetadata,
   TOPICS_UNREADABLE,
 } from './context.ts'
+import { listUnknownSettings, trySettings } from './unknown-configs.ts'
 
 type ChosenRestore = Pick<RestoreContext, 'options' | 'open' | 'chosen'>
 
@@ -98,8 +99,13 @@ export const createTopicsWithoutRecords = (restore: ChosenRestore & Pick<Restore
     },
     preview: ({ topics }) =>
       `create ${plural(topics.length, 'empty topic')}: ${joinTruncated(topics.map(({ name }) => name))}`,
-    act: async (world, { topics }, signal) =>
-      Array.from(await world.change.restore.createTopics(topics, signal), ([topic, why]) => `topic ${topic}: ${why}`),
+    act: async (world, { topics }, signal) => {
+      const selected = selectTopicsWithoutRecords(await readChosenMetadata(restore, world), restore.options)
+      const refused = await world.change.restore.createTopics(topics, signal)
+      const created = new Set(topics.map(({ name }) => name).filter((name) => !refused.has(name)))
+      await trySettings(world, listUnknownSettings(selected.filter(({ name }) => created.has(name))), signal)
+      return Array.from(refused, ([topic, why]) => `topic ${topic}: ${why}`)
+    },
     summary: (receipt, { topics }) => {
       // Keep Kafka's refusals for `shortfalls`, which does not get the result of `act`.
       refusals = receipt

@@ -76,6 +76,8 @@ import { findAccessEvidence } from './metadata-only.ts'
 import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
+import { selectTopicsWithoutRecords } from './topics-without-records.ts'
+import { listUnacceptedConfigs } from './unknown-configs.ts'
 
 /**
  * How many times kdr tries to read a partition's offsets. That takes long enough for the partitions of a dead broker to
@@ -433,8 +435,11 @@ export const reportRestore = (
         ),
       ])
 
+      const metadata = await readChosenMetadata(restore, world, signal)
+      const withoutRecords =
+        restore.options.what === 'data' ? [] : selectTopicsWithoutRecords(metadata, restore.options)
       const evidence = restoresNoTopic(restore.options)
-        ? findAccessEvidence(now, await readChosenMetadata(restore, world, signal))
+        ? findAccessEvidence(now, metadata)
         : toEvidence(plan.topics.length, 'topic')
       const statusIfWhole = evidence === null ? 'empty' : claimGoodNews('complete', evidence)
       const report: RestoreReport = {
@@ -456,6 +461,7 @@ export const reportRestore = (
           ...consistency.notRestored,
           ...listUnsavedParts(chain),
           ...plan.notRestored,
+          ...listUnacceptedConfigs(restore, now, withoutRecords),
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
           ...compared.notRestored,
           ...groupPlan.value().notRestored,

@@ -90,7 +90,9 @@ describe('an instance whose reader has died', () => {
     const simulation = await openWithSchemas()
     const name = setFault(simulation, 1, 'kill-registry-reader')
     await simulation.write.registry.deleteVersion(FIRST, 'basket', 1, NO_ABORT)
-    expect(spellCommands((await diagnose(simulation)).notSeen).join()).toContain('does not show the deletion of basket 1')
+    expect(spellCommands((await diagnose(simulation)).notSeen).join()).toContain(
+      'does not show the deletion of basket 1',
+    )
     expect((await executeRun(compose(simulation, ['restart']))).exit).toBe('ok')
     expect(listStops(simulation)).toEqual([name])
   })

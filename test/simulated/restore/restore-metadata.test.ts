@@ -1,4 +1,5 @@
 // `kdr backup restore NAME metadata` on a cluster whose topics have newer records than the backup.
+import { inspect } from 'node:util'
 import { expect, it } from 'vitest'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { createGrantApprover } from '../../../src/engine/approval.ts'
@@ -15,13 +16,21 @@ import {
   openSourceCluster,
   produceSampleRecords,
 } from '../restore-setup.ts'
+import type { Simulation } from '../simulation.ts'
 
 const APP_ACL = parseAcl('ALLOW User:app READ TOPIC ord*')
 const quota = (rate: number) => ({ entity: [{ type: 'user', name: 'app' }], values: { producer_byte_rate: rate } })
 
-const openClusterInUse = async () => {
+const setBrokerLimit = async ({ state, write }: Simulation, bytes: string) => {
+  for (const { id } of state.brokers)
+    await write.kafka.alterConfigs({ type: 'broker', name: `${id}` }, { 'message.max.bytes': bytes }, NO_ABORT)
+}
+
+const openClusterInUse = async (settings: Record<string, string> = {}) => {
   const store = createMemoryStore()
   const simulation = await openSourceCluster({ rights: { acls: [APP_ACL], quotas: [quota(1000)] } })
+  await simulation.write.restore.alterTopics(new Map([['orders', settings]]), NO_ABORT)
+  await setBrokerLimit(simulation, '2000000')
   const name = await backUpSimulation(simulation, store)
   await produceSampleRecords(simulation, 'orders', 0, 1000, 5, 5)
 
@@ -35,7 +44,7 @@ const openClusterInUse = async () => {
       return grants.ask(gate, ...rest)
     }
     const result = await executeRun({ ...deps, approver: { ...grants, ask } })
-    return { ...result, questions, report: findRestoreReport(events) }
+    return { ...result, questions, events, report: findRestoreReport(events) }
   }
   const readSettings = async (topic: string) => {
     const overrides = (await simulation.ports.backup.topicOverrides([topic], NO_ABORT)).get(topic)
@@ -59,6 +68,48 @@ it('undoes changed and added settings, shows both values, and keeps the records 
   expect(questions).toContain('orders: segment.ms from 5 to the default')
   expect(await readSettings('orders')).toEqual({ ...settings, ...throttle })
   expect(await dumpAllPartitions(simulation)).toEqual(records)
+})
+
+it('names a changed default of the brokers, and sets the old one only on a topic with a new id', async () => {
+  const { simulation, admin, restore, readSettings } = await openClusterInUse()
+  const settings = await readSettings('orders')
+  await setBrokerLimit(simulation, '5000000')
+  await admin.deleteTopics(['people'], NO_ABORT)
+  await admin.createTopics([{ name: 'people', partitions: 1, replicationFactor: 3, configs: {} }], NO_ABORT)
+
+  const { exit, why, events } = await restore()
+  expect([exit, await readSettings('orders')], why).toEqual(['ok', settings])
+  expect(await readSettings('people')).toHaveProperty(['max.message.bytes'], '2000000')
+  expect(inspect(events, { depth: 5, maxArrayLength: null })).toMatch(
+    /max.message.bytes has changed from \d+ to 5000000/,
+  )
+})
+
+it.each<Partial<RestoreOptions>>([
+  { what: 'metadata' },
+  { what: 'all', topics: ['orders'] },
+  { what: 'all', topics: ['orders', 'people'], excludeTopics: ['orders'] },
+])('sets the unknown settings that the cluster accepts, and names the others: %j', async (options) => {
+  const { admin, restore, readSettings } = await openClusterInUse({ 'x.new': '1', 'x.refused': '2', 'x.ignored': '3' })
+  await admin.deleteTopics(['orders', 'people'], NO_ABORT)
+  const { alterTopics } = admin
+  admin.alterTopics = async (changes, signal) => {
+    const { 'x.ignored': _, ...others } = changes.get('orders') ?? {}
+    if ('x.refused' in others) return new Map([['orders', 'INVALID_CONFIG']])
+    return alterTopics(new Map([...changes, ['orders', others]]), signal)
+  }
+
+  const { exit, why, report } = await restore(options)
+  expect([exit, await readSettings('orders')], why).toMatchObject(['ok', { 'x.new': '1' }])
+  const named = report?.notRestored.map(({ what }) => what).filter((what) => what.includes('x.'))
+  expect(named?.sort()).toEqual(['topic orders: x.ignored', 'topic orders: x.refused'])
+})
+
+it('removes no setting that it does not know', async () => {
+  const { restore, readSettings, alter } = await openClusterInUse({ 'x.old': '1' })
+  await alter('orders', { 'x.old': '2', 'x.added': '3' })
+  expect((await restore()).questions).toContain('orders: x.old=1')
+  expect(await readSettings('orders')).toMatchObject({ 'x.old': '1', 'x.added': '3' })
 })
 
 it('turns compaction on again only with lose-data', async () => {

@@ -5,6 +5,7 @@ import {
   buildFinalTopicConfigs,
   buildLoadModeConfigs,
   diffTopicConfigs,
+  pickUnknownConfigs,
 } from '../../../../src/backup/restore/topic-configs.ts'
 import { hasLoadModeConfigs } from '../../../../src/model/contents.ts'
 
@@ -30,14 +31,16 @@ describe('the configs of a restored topic', () => {
       'message.format.version': '3.0',
       'follower.replication.throttled.replicas': '*',
       'x.own': '1',
+      'confluent.placement.constraints': '{}',
       'segment.ms': null,
     }
     const { configs, notRestored } = buildFinalTopicConfigs('orders', given, 3, KAFKA_4)
     expect(configs).toEqual({ 'retention.ms': '1' })
+    expect(pickUnknownConfigs(given)).toEqual({ 'x.own': '1' })
     expect(notRestored.map(({ what }) => what)).toEqual([
       'topic orders: message.format.version',
       'topic orders: follower.replication.throttled.replicas',
-      'topic orders: x.own',
+      'topic orders: confluent.placement.constraints',
       'topic orders: segment.ms',
     ])
   })

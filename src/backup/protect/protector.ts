@@ -210,6 +210,11 @@ const protectUnderLease = async (
       (taskSignal) => opened.backUp(rounds.openedTopics, taskSignal),
       signal,
     )
+  // They take turns, because a prune would take the archive of a running merge for a damaged one.
+  const mergeThenDelete = async (): Promise<void> => {
+    await attemptTask(status, 'merge', (taskSignal) => upkeep.merge(rounds.clusterId, taskSignal), signal)
+    if (mayMaintain) await attemptTask(status, 'delete', (taskSignal) => upkeep.remove(taskSignal), signal)
+  }
   await Promise.allSettled([
     repeatEvery(ports.clock, schedule.every, runRound, signal),
     repeatEvery(ports.clock, upkeepInterval, backUpOpened, signal),
@@ -218,8 +223,7 @@ const protectUnderLease = async (
     ),
     repeatMaintenance('verify', upkeepInterval, (taskSignal) => verifier.verify(rounds.clusterId, taskSignal)),
     repeatMaintenance('renew', upkeepInterval, (taskSignal) => renewer.renew(rounds, taskSignal)),
-    repeatMaintenance('merge', batchInterval, (taskSignal) => upkeep.merge(rounds.clusterId, taskSignal)),
-    repeatMaintenance('delete', batchInterval, (taskSignal) => upkeep.remove(taskSignal)),
+    repeatEvery(ports.clock, batchInterval, mergeThenDelete, signal, () => mayMaintain),
   ])
 }
 

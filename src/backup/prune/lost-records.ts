@@ -6,8 +6,9 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { findTruncatedTopics } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { isOpenReset, listNotedLosses } from '../resets/noted-losses.ts'
-import { type ResetNote, readAllNotes } from '../resets/notes.ts'
+import { linkBackups } from '../read/links.ts'
+import { isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
+import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { isUserTopic } from '../resets/states.ts'
 
 /** A backup whose chain stays because of a loss. */
@@ -17,11 +18,38 @@ export interface LossHold {
   readonly isOpenReset: boolean
   /** The hold ends if --forget-topic names all these topics. With null, that flag does not end it. */
   readonly topics: readonly { readonly topic: string; readonly id: string | null }[] | null
+  /** The topics that a restore has left for later. The hold ends if --forget-topic has their own names. */
+  readonly deferred?: readonly string[]
 }
 
 const holdLostRecords = (backup: string, topics: LossHold['topics']): LossHold => {
   const of = topics === null ? '' : ` of ${joinTruncated(topics.map(({ topic }) => topic))}`
   return { backup, topics, isOpenReset: false, why: `it has records${of} that the cluster has lost` }
+}
+
+/** Lists the later restores into the same cluster that have used a backup from before this one. */
+const listLaterRestores = (note: ResetNote, notes: readonly ResetNote[]): readonly ResetNote[] =>
+  listSettlingNotes(notes, note.lastSeenAt).filter(({ restore, clusterId }) => restore && clusterId === note.clusterId)
+
+const holdUnrestoredTopics = ({ note, backup }: NotedLoss, notes: readonly ResetNote[]): LossHold => {
+  const later = listLaterRestores(note, notes)
+  const deferred = (note.restore?.pending ?? []).filter((topic) =>
+    later.every(({ restore }) => restore?.pending.includes(topic)),
+  )
+  const why = `it has records of ${joinTruncated([...(note.lacking ?? []), ...deferred])} that a restore has not brought back`
+  return { backup: backup.name, why, isOpenReset: false, topics: note.lacking ? null : [], deferred }
+}
+
+const holdNewerBackup = (
+  note: ResetNote,
+  notes: readonly ResetNote[],
+  backups: readonly BackupManifest[],
+): LossHold | [] => {
+  const newer = note.restore?.newer
+  if (newer === undefined || listLaterRestores(note, notes).some((later) => getRestoredUntil(later) >= newer.at))
+    return []
+  const backup = linkBackups({ backups, damaged: [] }).findStandIn(newer.backup)?.name ?? newer.backup
+  return { backup, why: 'it has newer records than a restore has brought back', isOpenReset: false, topics: null }
 }
 
 /**
@@ -34,14 +62,16 @@ const findUnnotedHolds = async (
   notes: readonly ResetNote[],
   signal: AbortSignal,
 ): Promise<readonly LossHold[]> => {
-  const mentionedAt = new Map(
-    notes
-      .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
-      .sort((one, other) => one.lastSeenAt - other.lastSeenAt)
-      .flatMap((note) => (note.truncation ?? note).topics.map(({ name }) => [name, note.lastSeenAt] as const)),
-  )
+  const mentions = notes
+    .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
+    .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
   const unnoted = (await findTruncatedTopics(store, backups, Number.POSITIVE_INFINITY, signal)).filter(
-    ({ topic, last }) => isUserTopic(topic) && (mentionedAt.get(topic) ?? 0) < parseInstant(last.date),
+    ({ topic, last, next }) => {
+      // A restore counts only if it has used the longer log, and has brought it back to its end.
+      const covers = (note: ResetNote) =>
+        getRestoredUntil(note) >= parseInstant(last.date) && (note.restore?.backedUpAt ?? 0) < parseInstant(next.date)
+      return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
+    },
   )
   return [...groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
     const topics = found.map(({ topic, topicId }) => ({ topic, id: topicId }))
@@ -57,19 +87,16 @@ export const findLossHolds = async (
   signal: AbortSignal,
 ): Promise<readonly LossHold[]> => {
   const notes = await readAllNotes(store, signal)
+  // A cluster without backups here, such as one for a trial, has not taken the place of the old one.
+  const hasBackups = ({ clusterId }: ResetNote) => backups.some(({ cluster_id }) => cluster_id === clusterId)
   const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | [] => {
-    const { lacking, clusterId } = loss.note
-    if (lacking !== undefined) {
-      // A cluster without backups here, such as one for a trial, has not taken the place of the old one.
-      if (!backups.some(({ cluster_id }) => cluster_id === clusterId)) return []
-      const why = `it has records of ${joinTruncated(lacking)} that a restore has not brought back`
-      return { backup: loss.backup.name, why, isOpenReset: false, topics: null }
-    }
+    if (loss.note.kind === 'restored') return hasBackups(loss.note) ? holdUnrestoredTopics(loss, notes) : []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     if (!isOpenReset(loss)) return holdLostRecords(loss.backup.name, topics)
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
     return { backup: loss.backup.name, why, isOpenReset: true, topics: null }
   })
+  holds.push(...notes.filter(hasBackups).flatMap((note) => holdNewerBackup(note, notes, backups)))
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
     const ownNotes = notes.filter(({ clusterId }) => clusterId === id)
     holds.push(...(await findUnnotedHolds(store, own, ownNotes, signal)))

@@ -182,15 +182,20 @@ const findUnreadableReason = (
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
 
+/** Whether the pattern is one for a schedule, such as `*@former`, which is written before its topics exist. */
+const isStandingPattern = (glob: string): boolean => /\*.*@former$/.test(glob)
+
 const findLossHold = (
-  { backups }: StoredChain,
+  { backups, copies }: StoredChain,
   { matches }: TopicCopies,
   { holds = [], forget = [] }: PrunePolicy,
-): LossHold | undefined =>
-  holds.find(
-    ({ backup, topics }) =>
-      backups.some(({ name }) => name === backup) && !topics?.every((topic) => matches(toCoverageKey(topic), forget)),
-  )
+): LossHold | undefined => {
+  const named = forget.filter((glob) => !isStandingPattern(glob))
+  const isGivenUp = ({ topics, deferred = [] }: LossHold) =>
+    topics?.every((topic) => matches(toCoverageKey(topic), forget)) &&
+    [...copies].every(([key, [point]]) => !deferred.includes(point?.coverage.topic ?? '') || matches(key, named))
+  return holds.find((hold) => backups.some(({ name }) => name === hold.backup) && !isGivenUp(hold))
+}
 
 const listForgottenTopics = (
   cluster: string | null,
@@ -297,15 +302,15 @@ const forgetChain = (plan: PrunePlan, chain: OverdueChain, inventory: StoreInven
   }
 }
 
-const validatePolicy = ({ keepDays, keepFull }: PrunePolicy): void => {
+const validatePolicy = ({ keepDays, keepFull, forgetChains = [] }: PrunePolicy): void => {
   const wrong = [keepDays, keepFull].some((count) => count !== undefined && !(count >= 0 && Number.isFinite(count)))
-  if (wrong || (keepDays === undefined && keepFull === undefined))
+  if (wrong || (keepDays === undefined && keepFull === undefined && forgetChains.length === 0))
     throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4, or both')
 }
 
 /**
- * Plans a prune, and changes nothing. Throws `usage` (exit 2) without a rule, because kdr would then delete everything
- * except the last copies. Throws `no-such-topic` (exit 2) if a --forget-topic pattern matches nothing.
+ * Plans a prune, and changes nothing. Throws `usage` (exit 2) without a rule, unless --forget-chain names the chains
+ * to delete. Throws `no-such-topic` (exit 2) if a --forget-topic pattern matches nothing.
  */
 export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: Instant): PrunePlan => {
   validatePolicy(policy)
@@ -321,7 +326,9 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
 
   // Reject a --forget-topic pattern that matches nothing, because a typing error would otherwise go unnoticed.
   const unmatched = forget.filter(
-    (glob) => !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))),
+    (glob) =>
+      !isStandingPattern(glob) &&
+      !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))),
   )
   if (unmatched.length > 0 && policy.forgetsAhead !== true) {
     const hint = 'remove the flag if the last copy of the topic is already deleted'
@@ -338,12 +345,12 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     )
 
   const kept = applyRules(policy)
-  const beforeReset = new Set<string>()
+  const [held, beforeReset] = [new Set<string>(), new Set<string>()]
   for (const { own, topics } of clusters)
     for (const chain of own) {
       const hold = findLossHold(chain, topics, policy)
       if (hold !== undefined && (hold.isOpenReset || !kept.has(chain))) kept.set(chain, hold.why)
-      if (hold?.isOpenReset) beforeReset.add(chain.full.name)
+      if (hold !== undefined) (hold.isOpenReset ? beforeReset : held).add(chain.full.name)
     }
 
   const unrestorable = findUnrestorableByChain(inventory, orphans)
@@ -358,10 +365,15 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
 
   // Apply the rules again as if every topic were given up, so that no chain stays as a last copy. The result shows what
   // the retention rule alone keeps.
-  const byRule = applyRules({ ...policy, forget: ['*'] })
-  const overdue = listOverdueChains({ inventory, chains, orphans, kept, byRule }, policy, now)
-    .filter(({ name }) => !beingRead.has(name))
-    .map((chain): OverdueChain => (beforeReset.has(chain.name) ? { ...chain, isOpenReset: true } : chain))
+  const listOverdue = (rules: PrunePolicy) =>
+    listOverdueChains({ inventory, chains, orphans, kept, byRule: applyRules({ ...rules, forget: ['*'] }) }, rules, now)
+      .filter(({ name }) => !beingRead.has(name))
+      .map((chain): OverdueChain => (beforeReset.has(chain.name) ? { ...chain, isOpenReset: true } : chain))
+  const overdue = listOverdue(policy)
+  // The operator may give up lost records before the rule expires their chain.
+  const forgettable = [...overdue, ...(policy.forgetChains ? listOverdue({}).filter(({ name }) => held.has(name)) : [])]
+  if (policy.keepDays === undefined && policy.keepFull === undefined)
+    for (const chain of chains) kept.set(chain, kept.get(chain) ?? 'no retention rule was given')
   const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))
   const plan: PrunePlan = {
     overdue,
@@ -400,7 +412,7 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     ]),
   }
 
-  return unique(selectForgottenChains(overdue, policy.forgetChains ?? [])).reduce(
+  return unique(selectForgottenChains(forgettable, policy.forgetChains ?? [])).reduce(
     (rest, chain) => forgetChain(rest, chain, inventory),
     plan,
   )

@@ -10,7 +10,14 @@ import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
 import type { RestoreArchive } from '../restore/options.ts'
-import { findNotedBackup, isReset, judgeNotedLoss, listNotedLosses, type NotedLoss } from './noted-losses.ts'
+import {
+  findNotedBackup,
+  isReset,
+  judgeNotedLoss,
+  listLeftTopics,
+  listNotedLosses,
+  type NotedLoss,
+} from './noted-losses.ts'
 import { type ResetNote, type ShrunkenTopic, selectRestoreNotes } from './notes.ts'
 import { selectLackingTopics } from './records.ts'
 import {
@@ -103,10 +110,10 @@ const selectStillLacking = async (
   return selectLackingTopics(ports.kafka, table, chain, topics, signal)
 }
 
-/** Selects the topics that an incomplete restore has left short, and that no later one has replaced and filled. */
+/** Selects the topics that a restore has left short or for later, and that no later one has replaced and filled. */
 const selectStillUnrestored = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
   const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
-  const topics = (note.lacking ?? []).map(
+  const topics = listLeftTopics(note).map(
     (name): ShrunkenTopic => ({ name, id: ids.get(name) ?? null, lost: 0, partitions: [], isEmptied: false }),
   )
   const unchanged = topics.filter(({ name, id }) => search.table.topic(name)?.id === id)
@@ -156,7 +163,7 @@ export const findTruncations = async (search: TruncationSearch) => {
     if (own.includes(loss.note) && (loss.state === 'open' || after === 'restore')) {
       const lacking = await selectStillLacking(search, loss.backup, loss.note.truncation?.topics ?? [])
       truncations.push({ ...loss, isNoted: true, lacking })
-    } else if (loss.note.lacking !== undefined && loss.note.clusterId === clusterId && after === 'restore')
+    } else if (loss.note.kind === 'restored' && loss.note.clusterId === clusterId && after === 'restore')
       truncations.push({ ...loss, isNoted: true, lacking: await selectStillUnrestored(search, loss) })
 
   const unread: string[] = []

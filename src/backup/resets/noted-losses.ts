@@ -3,7 +3,7 @@
 import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
-import { listSettlingNotes, type ResetNote } from './notes.ts'
+import { getRestoredUntil, listSettlingNotes, type ResetNote } from './notes.ts'
 import { type EarlierState, selectStateBackups } from './states.ts'
 
 /**
@@ -13,7 +13,8 @@ import { type EarlierState, selectStateBackups } from './states.ts'
  */
 type LossState = 'open' | 'explained' | 'accepted' | 'restored'
 
-export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): LossState => {
+/** `backedUpAt` is the time of the backup with the lost records. A restore of an earlier state only explains the loss. */
+export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[], backedUpAt = 0): LossState => {
   // A restore into another cluster counts only if kdr has seen that cluster take this one's place.
   const successors = new Set(
     notes.flatMap(({ restore, formerClusterId, clusterId }) =>
@@ -31,6 +32,7 @@ export const judgeNotedLoss = (loss: ResetNote, notes: readonly ResetNote[]): Lo
 
   const lost = loss.truncation && new Set(loss.truncation.topics.map(({ name }) => name))
   const isWhole = (note: ResetNote) =>
+    getRestoredUntil(note) >= Math.min(backedUpAt, loss.lastSeenAt) &&
     (!note.lacking?.length || listReasons(note).includes('restored')) &&
     !note.restore?.pending.some((topic) => lost?.has(topic) ?? true)
   if (reasons.includes('restored') || settling.some(isWhole)) return 'restored'
@@ -59,6 +61,12 @@ export const findNotedBackup = (
       )
     : linkBackups({ backups, damaged: [] }).findStandIn(truncation.backup)
 
+/** Lists the topics that the restore of this note has left short, or left for later. */
+export const listLeftTopics = ({ lacking = [], restore }: ResetNote): readonly string[] => [
+  ...lacking,
+  ...(restore?.pending ?? []),
+]
+
 export interface NotedLoss {
   readonly note: ResetNote
   /** The backup that has the lost records. */
@@ -72,13 +80,13 @@ export const listNotedLosses = (
   backups: readonly BackupManifest[],
 ): readonly NotedLoss[] =>
   notes
-    .filter(({ kind, lacking }) => kind === 'noticed' || kind === 'truncated' || lacking !== undefined)
+    .filter((note) => note.kind === 'noticed' || note.kind === 'truncated' || listLeftTopics(note).length > 0)
     .sort((one, other) => one.at - other.at)
     .flatMap((note) => {
-      const state = judgeNotedLoss(note, notes)
-      if (state === 'accepted' || state === 'restored') return []
       const backup = findNotedBackup(backups, note)
-      return backup === undefined ? [] : { note, backup, state }
+      if (backup === undefined) return []
+      const state = judgeNotedLoss(note, notes, note.restore ? getRestoredUntil(note) : parseInstant(backup.date))
+      return state === 'accepted' || state === 'restored' ? [] : { note, backup, state }
     })
 
 export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isReset(note)

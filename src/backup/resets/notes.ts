@@ -55,8 +55,18 @@ const noteSchema = v.object({
   clusterId: v.nullable(v.string()),
   /** A restore adds `end`, the sum of the end offsets up to which it has loaded the topic. */
   topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()), end: v.optional(v.number()) })),
-  /** Set if the restore itself wrote the note. `pending` has the topics whose records it has left for later. */
-  restore: v.optional(v.object({ backedUpAt: v.number(), pending: v.array(v.string()) })),
+  /** Set if the restore itself wrote the note. */
+  restore: v.optional(
+    v.object({
+      backedUpAt: v.number(),
+      /** The topics whose records it has left for later. */
+      pending: v.array(v.string()),
+      /** Set if the restored records end before `backedUpAt`, as with --to-time. */
+      until: v.optional(v.number()),
+      /** The last backup with later records, which the restore has not brought back. */
+      newer: v.optional(v.object({ backup: v.string(), at: v.number() })),
+    }),
+  ),
   /** The topics that lack records of the backup although the restore has finished. */
   lacking: v.optional(v.array(v.string())),
   /** `backup` has the lost records. It has `filled` topics with records. */
@@ -88,6 +98,10 @@ export const selectClusterNotes = (notes: readonly ResetNote[], cluster: Cluster
   )
 
 export type RestoreNote = ResetNote & { readonly restore: NonNullable<ResetNote['restore']> }
+
+/** Returns the time up to which a note of the kind `restored` has brought the records back. */
+export const getRestoredUntil = ({ restore, lastSeenAt }: ResetNote): number =>
+  restore?.until ?? restore?.backedUpAt ?? lastSeenAt
 
 /** Selects the notes of the finished restores into the cluster with these ids, newest first. */
 export const selectRestoreNotes = (notes: readonly ResetNote[], cluster: ClusterIds): readonly RestoreNote[] =>

@@ -2,18 +2,20 @@
 // other machines that the cluster has its data again. The records are restored by then, so a store that refuses the
 // note only leaves a to-do.
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
-import { type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
+import { findNewerBackup } from '../../backup/resets/newer-backup.ts'
+import { getRestoredUntil, type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
 import { isUserTopic } from '../../backup/resets/states.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../backup/topic-selection.ts'
-import { groupBy, joinTruncated, sumBy } from '../../collections.ts'
+import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { explainUnread, findTopicId, hasFacts, type SurveyWith } from '../../model/facts.ts'
+import { formatRunId } from '../../model/run-id.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { minutes, parseInstant, seconds } from '../../units.ts'
 import type { RestoreComparison } from './comparison.ts'
 import { findTargetExtent, openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
@@ -43,6 +45,8 @@ interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerCluster
   readonly pending: readonly string[]
   /** The topics that an earlier restore, which this one completes, has left without all their records. */
   readonly leftShort: readonly string[]
+  /** The time at which the restored records end, also those of that earlier restore. */
+  readonly until: number
   /** Why kdr cannot tell whether this restore completes an earlier one. It writes no note then. */
   readonly unread: string | null
 }
@@ -84,7 +88,14 @@ const resolveFinishedRestore = async (
     id: findTopicId(now, name),
     end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
   }))
-  const common = { clusterId: now.clusterId.value, formerClusterId: manifest.cluster_id, unread: null, leftShort: [] }
+  const until = Math.min(parseInstant(restore.chosen.value().date), options.toTime ?? Number.POSITIVE_INFINITY)
+  const common = {
+    until,
+    clusterId: now.clusterId.value,
+    formerClusterId: manifest.cluster_id,
+    unread: null,
+    leftShort: [],
+  }
 
   const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
   const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
@@ -103,7 +114,58 @@ const resolveFinishedRestore = async (
   const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
   const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
   const leftShort = (earlier.lacking ?? []).filter((name) => !restored.has(name))
-  return { target: { ...common, topics: [...kept, ...topics], pending: stillPending, leftShort } }
+  return {
+    target: {
+      ...common,
+      topics: [...kept, ...topics],
+      pending: stillPending,
+      leftShort,
+      until: Math.min(until, getRestoredUntil(earlier)),
+    },
+  }
+}
+
+/** Finds the backup with later records that this restore leaves behind. */
+const searchNewerBackup = async (
+  restore: RestoreContext,
+  world: WriteWorld,
+  openStore: StoreOpener,
+  note: RestoreNote,
+) => {
+  const restored = { clusterId: note.formerClusterId, topics: (await readChosenMetadata(restore, world)).topics }
+  const found = await useStoreBriefly(world, openStore, (store, signal) =>
+    findNewerBackup(store, note, restored, signal),
+  )
+  if (found === undefined) return null
+  const at = parseInstant(found.date)
+  // Another cluster that was backed up during this run still has its records. Run ids sort by time.
+  return note.clusterId !== note.formerClusterId && formatRunId(at, '', '') > world.run
+    ? null
+    : { backup: found.name, at }
+}
+
+interface NoteResult {
+  /** Why this restore has not ended the pause of kdr protect. */
+  readonly obstacle: string | null
+  readonly newer?: string | undefined
+  /** Why kdr could not look for a newer backup. */
+  readonly unsearched?: string | undefined
+}
+
+const listFollowUps = (restore: RestoreContext, { obstacle, newer, unsearched }: NoteResult) => {
+  const { store } = restore.options
+  return compact([
+    obstacle !== null && adviseOnPause(restore, obstacle),
+    newer !== undefined && {
+      text: `${newer} has later records than kdr has restored, so its chain stays. To give them up, make a full backup, and run`,
+      command: kdr('backup', 'prune', '--store', store, '--forget-chain', newer),
+    },
+    unsearched !== undefined &&
+      !obstacle && {
+        text: `before the next prune, check whether a newer backup has records that you need. kdr could not (${unsearched})`,
+        command: kdr('backup', 'list', '--store', store),
+      },
+  ])
 }
 
 /** Builds the step. A drill of a backup gives it no store. `getResult` is undefined if it had nothing to record. */
@@ -112,11 +174,9 @@ export const noteFinishedRestore = (
   comparison: RestoreComparison,
   openStore: StoreOpener | undefined,
 ) => {
-  /** `obstacle` says why this restore has not ended the pause of kdr protect. */
-  type Result = { readonly obstacle: string | null }
-  const receipt = createReceipt<Result>()
+  const receipt = createReceipt<NoteResult>()
 
-  const step = perform<FinishedRestore, Result>({
+  const step = perform<FinishedRestore, NoteResult>({
     id: 'note-restore',
     title: 'Record the restore in the backup store',
     why: 'Continuous backups pause when a cluster loses its data. This record lets them continue.',
@@ -132,7 +192,7 @@ export const noteFinishedRestore = (
       unread === null
         ? 'write the ids of the cluster and its restored topics to the backup store'
         : 'leave the backup store unchanged, because kdr could not look for an earlier restore',
-    act: async (world, { pending, topics, clusterId, formerClusterId, unread, leftShort }, stepSignal) => {
+    act: async (world, { pending, topics, clusterId, formerClusterId, unread, leftShort, until }, stepSignal) => {
       if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
       const lacking = [...leftShort, ...(await comparison.getLatest(world)).lacking]
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
@@ -144,9 +204,14 @@ export const noteFinishedRestore = (
         formerClusterId,
         clusterId,
         topics: [...topics],
-        restore: { backedUpAt, pending: [...pending] },
+        restore: { backedUpAt, pending: [...pending], ...(until < backedUpAt && { until }) },
         ...(lacking.length > 0 && { lacking }),
       }
+      const { newer, unsearched } = await searchNewerBackup(restore, world, openStore as StoreOpener, note).then(
+        (found) => ({ newer: found, unsearched: undefined }),
+        unlessAborted(stepSignal, (error) => ({ newer: null, unsearched: errorMessage(error) })),
+      )
+      if (newer !== null) note.restore.newer = newer
       const write = async (store: BackupStore, signal: AbortSignal) => {
         // A resume must not date the note after a later loss.
         const notes = await readRestoreNotes(store, note, signal)
@@ -156,10 +221,14 @@ export const noteFinishedRestore = (
       const describeFailure = (error: unknown) =>
         `kdr could not record the restore in the store (${errorMessage(error)})`
       const writing = useStoreBriefly(world, openStore as StoreOpener, write)
-      return { obstacle: await writing.catch(unlessAborted(stepSignal, describeFailure)) }
+      return {
+        obstacle: await writing.catch(unlessAborted(stepSignal, describeFailure)),
+        newer: newer?.backup,
+        unsearched,
+      }
     },
     summary: ({ obstacle }) => obstacle ?? 'the backup store has a record of this restore',
-    followUps: () => (receipt.value?.obstacle ? [adviseOnPause(restore, receipt.value.obstacle)] : []),
+    followUps: () => (receipt.value ? listFollowUps(restore, receipt.value) : []),
   })
   return { step, getResult: () => receipt.value }
 }

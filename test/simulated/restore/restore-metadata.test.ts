@@ -21,16 +21,16 @@ import type { Simulation } from '../simulation.ts'
 const APP_ACL = parseAcl('ALLOW User:app READ TOPIC ord*')
 const quota = (rate: number) => ({ entity: [{ type: 'user', name: 'app' }], values: { producer_byte_rate: rate } })
 
-const setBrokerLimit = async ({ state, write }: Simulation, bytes: string) => {
-  for (const { id } of state.brokers)
-    await write.kafka.alterConfigs({ type: 'broker', name: `${id}` }, { 'message.max.bytes': bytes }, NO_ABORT)
+/** The simulation does not translate a broker's name of a setting into a topic's, so this sets both. */
+const setBrokerLimit = ({ state: { hooks } }: Simulation, bytes: string) => {
+  hooks.files = { ...hooks.files, 'message.max.bytes': bytes, 'max.message.bytes': bytes }
 }
 
 const openClusterInUse = async (settings: Record<string, string> = {}) => {
   const store = createMemoryStore()
   const simulation = await openSourceCluster({ rights: { acls: [APP_ACL], quotas: [quota(1000)] } })
   await simulation.write.restore.alterTopics(new Map([['orders', settings]]), NO_ABORT)
-  await setBrokerLimit(simulation, '2000000')
+  setBrokerLimit(simulation, '2000000')
   const name = await backUpSimulation(simulation, store)
   await produceSampleRecords(simulation, 'orders', 0, 1000, 5, 5)
 
@@ -73,7 +73,7 @@ it('undoes changed and added settings, shows both values, and keeps the records 
 it('names a changed default of the brokers, and sets the old one only on a topic with a new id', async () => {
   const { simulation, admin, restore, readSettings } = await openClusterInUse()
   const settings = await readSettings('orders')
-  await setBrokerLimit(simulation, '5000000')
+  setBrokerLimit(simulation, '5000000')
   await admin.deleteTopics(['people'], NO_ABORT)
   await admin.createTopics([{ name: 'people', partitions: 1, replicationFactor: 3, configs: {} }], NO_ABORT)
 

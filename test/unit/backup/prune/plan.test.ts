@@ -166,6 +166,7 @@ it('lets only intact backups of its rebuild expire the backups of a cluster', ()
 
 it('accepts a --forget-topic pattern without a match if it is meant for later', () => {
   expect(going(four, { keepDays: 30, forget: ['later'], forgetsAhead: true })).toEqual(['a'])
+  expect(going(four, { keepDays: 30, forget: ['*@former'] })).toEqual(['a'])
 })
 
 describe('an old unfinished archive', () => {

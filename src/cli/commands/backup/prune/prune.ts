@@ -207,7 +207,7 @@ const toPruneJson = (
 /** Returns the retention rule. Throws `usageError` (exit 2) if neither the flags nor the configuration have one. */
 const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): PrunePolicy => {
   const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic = [] } = options
-  if (keepDays !== undefined || keepFull !== undefined)
+  if (keepDays !== undefined || keepFull !== undefined || options.forgetChain?.length)
     return omitUndefined({ keepDays, keepFull, forget: forgetTopic, forgetChains: options.forgetChain })
   throw usageError(
     'no retention rule given',

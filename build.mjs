@@ -1,7 +1,7 @@
 // Builds dist: kdr with the packages that it uses, in few files. A short command spends most of its time on finding,
 // opening and linking files. Packages under `dependencies` have binaries, so npm installs those; all others become part
 // of dist.
-import { readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { builtinModules } from 'node:module'
 import path from 'node:path'
 import { build } from 'esbuild'
@@ -144,6 +144,12 @@ const listBundledPackages = (outputs) => {
     .map((folder) => ({ ...JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8')), folder }))
 }
 
+/** The packages that npm installs beside dist, in their locked versions, with the binaries for every platform. */
+const listInstalledPackages = () =>
+  Object.entries(JSON.parse(readFileSync('package-lock.json', 'utf8')).packages)
+    .filter(([folder, { dev }]) => folder !== '' && !dev)
+    .map(([folder, locked]) => ({ name: folder.split('node_modules/').at(-1), ...locked }))
+
 const toComponent = (type, { name, version, license }) => ({
   type,
   name,
@@ -253,5 +259,8 @@ if (broken.length > 0) {
 writeFileSync('dist/kdr.schema.json', await renderConfigSchema())
 writeFileSync('dist/on-demand.json', JSON.stringify(onDemand(built[0].metafile), null, 2))
 const bundled = listBundledPackages(built.flatMap(({ metafile }) => Object.values(metafile.outputs)))
-writeFileSync('dist/sbom.cdx.json', renderSbom(bundled))
+writeFileSync('dist/sbom.cdx.json', renderSbom([...bundled, ...listInstalledPackages()]))
+// npm packs no file named package-lock.json, and the image can also be built from an installed kdr.
+copyFileSync('package-lock.json', 'dist/locked-packages.json')
+// This file comes last: prepare.mjs takes it as the sign of a finished build.
 writeFileSync('dist/THIRD-PARTY.txt', renderLicences(bundled))

@@ -2,11 +2,12 @@
 #   docker build -f deploy/image/Dockerfile -t kdr .
 ARG BASE=node:24-bookworm-slim
 
-# Only the packages with binaries are installed here; dist has all others.
+# Only the packages with binaries are installed here, in their locked versions; dist has all others.
 FROM ${BASE} AS packages
 WORKDIR /opt/kdr
 COPY package.json ./
-RUN npm install --omit=dev --ignore-scripts --no-package-lock --no-audit --no-fund
+COPY dist/locked-packages.json package-lock.json
+RUN npm ci --omit=dev --ignore-scripts --no-audit --no-fund && rm package-lock.json
 
 FROM ${BASE}
 COPY --from=packages /opt/kdr /opt/kdr

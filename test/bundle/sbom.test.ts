@@ -4,10 +4,12 @@ import { expect, it } from 'vitest'
 
 const readJson = (file: string) => JSON.parse(readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8'))
 
-it('lists each bundled package once in the SBOM, in its locked version, and lists no build tool', () => {
+it('lists each bundled or native package once in the SBOM, in its locked version, and lists no build tool', () => {
   const purls: string[] = readJson('dist/sbom.cdx.json').components.map(({ purl }: { purl: string }) => purl)
   const { packages } = readJson('package-lock.json')
-  for (const name of ['node-forge', 'tar', 'ws', '@aws-sdk/client-s3'])
+  const { dependencies, optionalDependencies } = readJson('package.json')
+  const native = [...Object.keys({ ...dependencies, ...optionalDependencies }), '@node-rs/crc32-linux-x64-gnu']
+  for (const name of ['node-forge', 'tar', 'ws', '@aws-sdk/client-s3', ...native])
     expect(purls).toContain(`pkg:npm/${name.replace('@', '%40')}@${packages[`node_modules/${name}`].version}`)
   expect(new Set(purls).size).toBe(purls.length)
   expect(purls.filter((purl) => /\/(vitest|esbuild)@/.test(purl))).toEqual([])

@@ -6,6 +6,7 @@ import { move } from '../../operations/move/move.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
 import { openOperationPorts } from '../run/ports.ts'
+import { selectPairToMove } from '../wiring/pair.ts'
 
 export const spec = defineCommand({
   arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
@@ -25,6 +26,7 @@ export const spec = defineCommand({
 })
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const request = { ...pick(invocation.options, ['replay', 'dryRun', 'takeOver']), pair: invocation.args[0] }
+  const { name: pair } = await selectPairToMove(invocation)
+  const request = { ...pick(invocation.options, ['replay', 'dryRun', 'takeOver']), pair }
   return (await move({ ...request, move: 'failback' }, await openOperationPorts(invocation))).exit
 }

@@ -5,7 +5,7 @@ import { move } from '../../operations/move/move.ts'
 import { APPROVAL_FLAGS, DRY_RUN_FLAG, STORE_FLAG, STREAMING_FORMATS, UNFENCED_FLAG } from '../flags.ts'
 import { defineCommand, type InvocationOf } from '../invocation.ts'
 import { openOperationPorts } from '../run/ports.ts'
-import { selectPair } from '../wiring/pair.ts'
+import { selectPairToMove } from '../wiring/pair.ts'
 
 export const spec = defineCommand({
   arguments: { pair: 'the name of the pair, or of one of its clusters (default: the only pair)' },
@@ -28,7 +28,7 @@ export const spec = defineCommand({
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { planned, dryRun, takeOver, unfenced } = invocation.options
-  const settings = await selectPair(invocation, invocation.args[0])
+  const settings = await selectPairToMove(invocation)
   if (unfenced !== undefined && (planned || unfenced !== settings.primary.cluster))
     throw usageError(
       planned ? 'a planned move always fences the primary' : `the primary of ${settings.name} is not ${unfenced}`,

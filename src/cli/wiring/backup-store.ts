@@ -33,7 +33,7 @@ import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts
 import { minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { registerPublicNames } from '../terminal.ts'
-import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
+import { buildConfigRequest, findConfiguredClusterName, getLabsFolder, hasClusterFlags } from './cluster-names.ts'
 import { addPreloadedPart } from './preload.ts'
 
 export interface ChosenStore {
@@ -141,6 +141,29 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
     outage: buildOutageOptions(invocation, where, settings),
     secrets: () => readBackupSecrets(config, cluster, request),
   }
+}
+
+/**
+ * Chooses the store for a command that opens no cluster, and so would not notice a mistyped --cluster. Throws
+ * `cluster-not-found` if an unknown name would lead to the general store, although some cluster has another one.
+ */
+export const chooseStoreWithoutCluster = (invocation: Invocation, backup?: string): ChosenStore => {
+  const chosen = chooseBackupStore(invocation, backup)
+  const { cluster } = invocation.globals
+  const request = buildConfigRequest(invocation)
+  const isStoreNamed = invocation.options.store !== undefined || isBackupPath(backup ?? '', request.cwd)
+  if (cluster === undefined || isStoreNamed || existsSync(join(getLabsFolder(invocation.env), cluster))) return chosen
+
+  const config = loadConfig(request)
+  const names = Object.keys(config.settings.clusters ?? {})
+  if (names.includes(cluster)) return chosen
+  if (new Set([null, ...names].map((name) => resolveConfiguredStore(config, name, request.cwd))).size === 1)
+    return chosen
+  throw usageError(
+    `there is no cluster ${cluster}; known clusters: ${names.join(', ')}`,
+    'correct --cluster, or name the store with --store',
+    'cluster-not-found',
+  )
 }
 
 /** Chooses the store as `chooseBackupStore` does, but returns null if none is named. */

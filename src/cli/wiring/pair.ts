@@ -60,6 +60,14 @@ export const selectPair = async (invocation: Invocation, given?: string): Promis
   throw usageError(why, `name one of these: ${names.join(', ')}`, 'no-pair')
 }
 
+/** Selects the pair of a failover or failback. Throws `other-cluster` if --cluster names no cluster of that pair. */
+export const selectPairToMove = async (invocation: Invocation): Promise<PairSettings> => {
+  const pair = await selectPair(invocation, invocation.args[0])
+  const { cluster = pair.name } = invocation.globals
+  if (cluster === pair.name || hasCluster(pair, cluster)) return pair
+  throw usageError(`${cluster} is no cluster of the pair ${pair.name}`, 'remove --cluster', 'other-cluster')
+}
+
 /**
  * Opens one cluster of a pair. If its platform, such as Kubernetes, cannot be opened, as when its login server is lost,
  * kdr continues without a platform, because its Kafka may still answer.

@@ -16,7 +16,7 @@ import { formatInstant } from '../../../units.ts'
 import { STORE_AS_OF_FLAG, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
-import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { chooseStoreWithoutCluster, withStore } from '../../wiring/backup-store.ts'
 import { type BackupListRow, formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
 export const spec = defineCommand({
@@ -62,7 +62,7 @@ const findCorruptChains = (
 }
 
 export const run = async (invocation: Invocation): Promise<ExitName> =>
-  withStore(chooseBackupStore(invocation), async (store): Promise<ExitName> => {
+  withStore(chooseStoreWithoutCluster(invocation), async (store): Promise<ExitName> => {
     const { terminal, interruption } = invocation
     const { backups: readable, damaged, loose } = await scanBackupStore(store, interruption.signal)
     const damageReasons = new Map(damaged.map(({ name, why }) => [name, why]))

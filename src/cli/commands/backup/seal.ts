@@ -7,7 +7,7 @@ import { formatStoreLockHolder } from '../../../operations/world.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
-import { chooseBackupStore, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { chooseStoreWithoutCluster, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import { openLocalState } from '../../wiring/world.ts'
 import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/setup.ts'
 
@@ -23,7 +23,7 @@ const NO_CHECKSUMS_NOTE =
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, terminal, interruption } = invocation
-  const chosen = chooseBackupStore(invocation)
+  const chosen = chooseStoreWithoutCluster(invocation)
   return withStore(chosen, async (store) => {
     const { clock, actor } = await openLocalState(invocation.env)
     const began = clock.monotonic()

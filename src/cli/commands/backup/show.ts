@@ -34,7 +34,7 @@ import {
   printLines,
   wrapText,
 } from '../../output/text.ts'
-import { chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { chooseStoreWithoutCluster, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import { resolveBackupToRead } from '../../wiring/latest-backup.ts'
 import { BACKUP_ARGUMENT } from './flags.ts'
 import { formatBackupStatus, formatDeploymentLacks, formatDeploymentObjects, formatRecordTimestamp } from './output.ts'
@@ -308,7 +308,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
 
   const [given = ''] = args
   const { signal } = interruption
-  const chosen = chooseBackupStore(invocation, given)
+  const chosen = chooseStoreWithoutCluster(invocation, given)
 
   return withStore(chosen, async (store): Promise<ExitName> => {
     const { name } = await resolveBackupToRead(invocation, store, 'show')

@@ -5,7 +5,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { compact } from '../../../collections.ts'
-import { resolveStateDir } from '../../../config/load.ts'
+import { findClusterSection, resolveStateDir } from '../../../config/load.ts'
 import type { DrillBackups } from '../../../drill/prepare.ts'
 import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
@@ -13,7 +13,13 @@ import { LAB_APPLICATION_TOPIC, type LabService, type LabStandbyOptions } from '
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { Invocation } from '../../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, openBackupStore } from '../../wiring/backup-store.ts'
-import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
+import {
+  chooseNamedCluster,
+  describeNamedClusters,
+  getLabsFolder,
+  loadCommandConfig,
+  readNamedClusters,
+} from '../../wiring/cluster-names.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
 import { describeProcessLabBlocker, getLabPaths, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
 import { abortAfter } from '../../wiring/timeouts.ts'
@@ -69,16 +75,35 @@ export const openDrillCluster = async (
 }
 
 /**
- * Returns the lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a
- * cluster can be marked disposable.
+ * Returns the lab that --cluster names. Returns null without that flag, and with --platform kubernetes, which opens the
+ * named cluster itself. Otherwise it throws `usageError`, so that a drill never passes on another cluster.
  */
-export const findNamedLab = async ({
-  globals: { cluster },
-  options: { simulated, platform },
-  env,
-}: DrillClusterInvocation): Promise<string | null> => {
-  const elsewhere = simulated || platform === 'simulated' || platform === 'kubernetes'
-  return cluster !== undefined && !elsewhere && (await openLabLookup(env)).list().includes(cluster) ? cluster : null
+export const findNamedLab = async (invocation: DrillClusterInvocation): Promise<string | null> => {
+  const { cluster } = invocation.globals
+  const { simulated, platform } = invocation.options
+  if (cluster === undefined || platform === 'kubernetes') return null
+  if (simulated || platform === 'simulated')
+    throw usageError(`a simulated drill does not use ${cluster}`, 'remove --cluster', 'other-cluster')
+
+  const labs = await openLabLookup(invocation.env)
+  if (labs.list().includes(cluster)) return cluster
+
+  const [scenario = ''] = invocation.args
+  const ownCluster = advise`${kdr('drill', scenario)} starts a disposable cluster of its own`
+  const section = findClusterSection(loadCommandConfig(invocation), cluster)
+  if (section?.platform?.kubernetes !== undefined && scenario !== 'failover')
+    throw usageError(
+      `a drill breaks its cluster, so kdr uses ${cluster} only with --platform kubernetes`,
+      advise`if ${cluster} is labelled disposable, run
+        ${kdr('drill', scenario, '--platform', 'kubernetes', '--cluster', cluster)}. Otherwise, ${ownCluster}`,
+      'other-cluster',
+    )
+  const known = describeNamedClusters(readNamedClusters(invocation, labs))
+  throw usageError(
+    `this drill breaks only a lab, and there is no lab ${cluster}; ${known}`,
+    ownCluster,
+    'lab-not-found',
+  )
 }
 
 const openLabCluster = async (invocation: Invocation, name: string): Promise<DrillCluster> => {

@@ -13,7 +13,7 @@ import { formatResumeCommand } from '../../../operations/resume-command.ts'
 import type { LocalState } from '../../../operations/world.ts'
 import { poll } from '../../../ports/retry.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
-import { isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
+import { isFromColleague, isResumable, type RunSummary, readRunSummary, resolveRunId } from '../../../report/history.ts'
 import {
   describeDrillScore,
   describeFoundLoss,
@@ -22,6 +22,7 @@ import {
   hasRunSucceeded,
   isOvertakenMark,
   type JournalLineOf,
+  PRUNE_RUNBOOK_ID,
 } from '../../../report/journal-summary.ts'
 import { getStepNumber, readOutline } from '../../../report/numbered-steps.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../../units.ts'
@@ -278,10 +279,29 @@ const followJournal = async (
   return summary
 }
 
+/** Whether the run may concern this cluster. A colleague's configuration may have another name for it. */
+const mayConcernCluster = (summary: RunSummary, cluster: string | undefined): boolean =>
+  cluster === undefined ||
+  summary.started === null ||
+  [summary.started.cluster, ...Object.keys(summary.started.pairLocations ?? {})].includes(cluster) ||
+  isFromColleague(summary)
+
+/** Whether this is a prune that has not ended. `kdr protect` keeps such a journal for as long as it runs. */
+const isOpenPrune = ({ started, finished }: RunSummary): boolean =>
+  started?.scenario === PRUNE_RUNBOOK_ID && finished === null
+
 /** Chooses the run that is working now, even if a later one was refused, and otherwise the latest. */
-const chooseLatestRun = (store: RunStore): string | undefined =>
-  store.list().find((run) => store.find(run).shared?.lock?.alive === true) ??
-  store.list().find((run) => readRunSummary(store, run).copyOf === null)
+const chooseLatestRun = (store: RunStore, cluster: string | undefined): string | undefined => {
+  const working = store.list().filter((run) => store.find(run).shared?.lock?.alive === true)
+  let openPrune: string | undefined
+  for (const run of [...working, ...store.list()]) {
+    const summary = readRunSummary(store, run)
+    if (summary.copyOf !== null || !mayConcernCluster(summary, cluster)) continue
+    if (!isOpenPrune(summary)) return run
+    openPrune ??= run
+  }
+  return openPrune
+}
 
 const showRun = async (
   invocation: InvocationOf<typeof spec>,
@@ -290,10 +310,11 @@ const showRun = async (
   const { args, terminal } = invocation
   const following = invocation.options.follow === true
   const { store } = await readHistory()
-  const chosen = args[0] === undefined ? chooseLatestRun(store) : resolveRunId(store, args[0])
+  const { cluster } = invocation.globals
+  const chosen = args[0] === undefined ? chooseLatestRun(store, cluster) : resolveRunId(store, args[0])
   if (chosen === undefined)
     throw usageError(
-      'there are no runs yet',
+      cluster === undefined ? 'there are no runs yet' : `there is no run on ${cluster}`,
       advise`${kdrNext('diagnose')}, then ${kdr('recover', 'SCENARIO')}`,
       'run-not-found',
     )

@@ -24,7 +24,7 @@ import { collectRepeated, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { joinWithLimit, loadTextStyle, printLines, wrapText } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, describeIgnoredGrants, parseGrants } from '../../../run/approval.ts'
-import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
+import { type ChosenStore, chooseStoreWithoutCluster, withStore } from '../../../wiring/backup-store.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { KEEP_FLAGS } from '../flags.ts'
 import { createInUseLister } from './in-use.ts'
@@ -309,7 +309,7 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
 
 export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
   const { terminal, interruption, options, env } = invocation
-  const chosen = chooseBackupStore(invocation)
+  const chosen = chooseStoreWithoutCluster(invocation)
   const policy = parsePrunePolicy(invocation, chosen)
 
   return withStore(chosen, async (store) => {

@@ -38,7 +38,12 @@ import {
   throttleProgress,
 } from '../../../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../../../output/text.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../../wiring/backup-store.ts'
+import {
+  type ChosenStore,
+  chooseStoreWithoutCluster,
+  loadDecryptionKeys,
+  withStore,
+} from '../../../wiring/backup-store.ts'
 import { resolveBackupToRead } from '../../../wiring/latest-backup.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { BACKUP_ARGUMENT, WORKERS_FLAG } from '../flags.ts'
@@ -260,7 +265,7 @@ export const run = async (invocation: BackupVerifyInvocation): Promise<ExitName>
   const { args, terminal } = invocation
   if (isInClusterRequested(invocation)) return (await import('./in-cluster.ts')).verifyBackupInCluster(invocation)
   const worker = readVerifyWorker(invocation)
-  const chosen = chooseBackupStore(invocation, args[0] ?? '')
+  const chosen = chooseStoreWithoutCluster(invocation, args[0] ?? '')
 
   return withStore(chosen, async (store) => {
     const transfer = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())

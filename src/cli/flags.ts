@@ -2,6 +2,7 @@
 // flags and value parsers that several commands share. `kdr --help` loads it, so it must import no large module.
 import { InvalidArgumentError } from 'commander'
 import { EFFECTS } from '../engine/step.ts'
+import { advise, kdr, type Message } from '../model/advice.ts'
 import { OWN_STEP_ANSWERS, type OwnStepAnswer } from '../model/own-steps.ts'
 import { hours, parseDuration, seconds } from '../units.ts'
 import type { OutputFormat } from './terminal.ts'
@@ -169,6 +170,9 @@ export const formatNamespaceHint = (name: string): string => `write --namespace 
  */
 export const adviseOnNamespace = (argv: readonly string[] | undefined, argument: string): string | null =>
   argv?.some((word, at) => word === argument && argv[at - 1] === '-n') ? formatNamespaceHint(argument) : null
+
+export const adviseOnPractice = (scenario = 'single-broker'): Message =>
+  advise`to practise without a cluster, run ${kdr('drill', scenario, '--simulated', '--ask')}`
 
 export const STORE_FLAG = {
   '--store <where>':

@@ -1,9 +1,10 @@
 // The table of commands: syntax, summary and module. kdr loads a module only when commander reaches its command, so
 // `kdr --help` loads none.
-import { Command, Help } from 'commander'
+import { Command, Help, type Option } from 'commander'
 import { ALL_SCENARIOS } from '../scenarios/index.ts'
 import { addFlags, addSubcommands, type CommandDispatcher, type CommandRow } from './command-loader.ts'
 import { createTimeoutParser, type FlagTable, INSTALL_PARTS } from './flags.ts'
+import { formatOverview } from './output/overview.ts'
 import { OUTPUT_FORMATS } from './terminal.ts'
 
 const SCENARIO_IDS = ALL_SCENARIOS.map(({ id }) => id)
@@ -125,27 +126,27 @@ const LAB: readonly CommandRow[] = [
 const COMMANDS: readonly CommandRow[] = [
   [
     'diagnose',
-    'say what is broken, which command repairs it, and what not to do; changes nothing',
+    'say what is broken and what repairs it; changes nothing',
     () => import('./commands/diagnose/diagnose.ts'),
   ],
   [
     'recover [scenario] [name]',
-    `find what is broken and recover it, or run one of ${SCENARIO_IDS_TEXT}; asks before every change`,
+    'find what is broken and recover it; asks before every change',
     () => import('./commands/recover/recover.ts'),
   ],
   [
     'failover [pair]',
-    'move the clients to the standby that MirrorMaker 2 fills; with --planned, without a loss',
+    'move the clients to the standby that MirrorMaker 2 fills',
     () => import('./commands/failover.ts'),
   ],
   [
     'failback [pair]',
-    'save the records that a failover left behind, reverse the mirror, and move the clients back',
+    'save what a failover left behind, and move the clients back',
     () => import('./commands/failback.ts'),
   ],
   [
     'protect',
-    'back up every 10 s until it is stopped; also merges, verifies, prunes and serves metrics',
+    'back up every 10 s; also merge, verify, prune and serve metrics',
     () => import('./commands/protect/protect.ts'),
   ],
   ['backup', 'create, verify, restore and prune backups', null, BACKUP],
@@ -155,26 +156,17 @@ const COMMANDS: readonly CommandRow[] = [
     "print the steps of a recovery, with this cluster's commands",
     () => import('./commands/show.ts'),
   ],
-  [
-    'verify [part]',
-    'check the cluster after a recovery or on any day, its applications and its speed',
-    () => import('./commands/verify/verify.ts'),
-  ],
-  [
-    'assess',
-    'show which records the cluster has lost, since when, and which consumer groups point outside the log; ' +
-      'changes nothing',
-    () => import('./commands/assess/assess.ts'),
-  ],
+  ['verify [part]', 'check the cluster, its applications and its speed', () => import('./commands/verify/verify.ts')],
+  ['assess', 'show which records the cluster has lost, and since when', () => import('./commands/assess/assess.ts')],
   [
     'drill <scenario>',
-    'break a disposable cluster, recover it as in an incident, score the result',
+    'break a disposable cluster, recover it, and score the result',
     () => import('./commands/drill/drill.ts'),
   ],
   ['runs', 'list, show, resume, abandon, hand over and report runs', null, RUNS],
   [
     'objectives',
-    'show the time and loss that each scenario may take, and what runs and drills have achieved',
+    'compare runs and drills with the targets for time and loss',
     () => import('./commands/objectives.ts'),
   ],
   [
@@ -184,27 +176,23 @@ const COMMANDS: readonly CommandRow[] = [
   ],
   [
     'escalate [message]',
-    'call people now: the first role of kdr contacts, or the one that you name',
+    'call people now: the first role of kdr contacts, or a named one',
     () => import('./commands/escalate.ts'),
   ],
   [
     'doctor',
-    'check what a recovery needs (permissions, disk, tools) and say how to get it',
+    'check the permissions, disk and tools that a recovery needs',
     () => import('./commands/doctor/doctor.ts'),
   ],
   [
     'readiness',
-    'say what would hurt if disaster struck now, and how to prevent it; changes nothing',
+    'say what would hurt if disaster struck now; changes nothing',
     () => import('./commands/readiness/readiness.ts'),
     READINESS,
   ],
-  [
-    'clusters',
-    'list the clusters that kdr can reach here, with the flags that name them',
-    () => import('./commands/clusters.ts'),
-  ],
+  ['clusters', 'list the clusters that kdr can reach here, with their flags', () => import('./commands/clusters.ts')],
   ['config', 'write, check and show the configuration file', null, CONFIG],
-  ['lab', 'disposable clusters to practise on', null, LAB],
+  ['lab', 'start, break and remove disposable clusters to practise on', null, LAB],
   [
     'completion <shell> [words...]',
     'print a completion script for bash, zsh or fish',
@@ -212,27 +200,10 @@ const COMMANDS: readonly CommandRow[] = [
   ],
   [
     'help [topic...]',
-    'help on a command; or exit-codes, guards, words, or one of those words',
+    'explain a command, a word, exit-codes, guards, faults or words',
     () => import('./commands/help.ts'),
   ],
 ]
-
-/** The headings of `kdr --help`. Commands that are not named here are listed under "Preparation". */
-const HELP_GROUPS = {
-  'In an incident:': [
-    'diagnose',
-    'recover',
-    'failover',
-    'failback',
-    'verify',
-    'assess',
-    'runs',
-    'contacts',
-    'escalate',
-  ],
-  'Backups:': ['protect', 'backup', 'schemas'],
-  'Help:': ['completion', 'help'],
-}
 
 const GLOBAL_FLAGS: FlagTable = {
   '--cluster <name>': 'name of a cluster in the configuration, or of a lab',
@@ -252,29 +223,25 @@ const GLOBAL_FLAGS: FlagTable = {
   '-v, --verbose': 'all steps, reasons, commands and causes',
 }
 
+const MAX_CHOICES_IN_HELP = 12
+
+/** Leaves out a long list of choices. The help of such a flag must say where they are listed. */
+const describeOption = (option: Option): string =>
+  (option.argChoices?.length ?? 0) > MAX_CHOICES_IN_HELP ? option.description : new Help().optionDescription(option)
+
 /** Builds the commander program with all commands. `dispatch` is called with the command that the operator typed. */
 export const buildCommandTree = (version: string, dispatch: CommandDispatcher): Command => {
   const program = addFlags(new Command('kdr'), GLOBAL_FLAGS)
-    .description(
-      'Kafka disaster recovery: finds out what is broken, shows the plan, asks before every change, ' +
-        'repairs and verifies.',
-    )
+    .description('Kafka disaster recovery: diagnoses, asks before every change, repairs, verifies.')
     .version(version, '-V, --version', 'print the version')
     .helpCommand(false)
     .configureHelp({
       showGlobalOptions: true,
       sortSubcommands: false,
+      optionDescription: describeOption,
       // Leave out "[options]", which commander shows only for commands whose module is already loaded.
       subcommandTerm: (command) => new Help().subcommandTerm(command).replace(' [options]', ''),
     })
-    .addHelpText(
-      'after',
-      '\nIn an incident: run kdr recover. It diagnoses, and asks before every change.\n' +
-        'More: kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
-    )
-  for (const command of addSubcommands(program, COMMANDS, dispatch).commands)
-    command.helpGroup(
-      Object.entries(HELP_GROUPS).find(([, names]) => names.includes(command.name()))?.[0] ?? 'Preparation:',
-    )
-  return program
+  program.helpInformation = () => formatOverview(program)
+  return addSubcommands(program, COMMANDS, dispatch)
 }

@@ -7,7 +7,7 @@ import { isTypingError } from '../config/suggest.ts'
 import { type KdrError, usageError } from '../errors.ts'
 import { advise, kdr, kdrNext, type Message } from '../model/advice.ts'
 import { ALL_SCENARIOS } from '../scenarios/index.ts'
-import { formatNamespaceHint } from './flags.ts'
+import { adviseOnPractice, formatNamespaceHint } from './flags.ts'
 import { SCENARIO_IDS_TEXT } from './tree.ts'
 
 const APPROVAL_HINT =
@@ -19,6 +19,9 @@ const PLAN_HINT = advise`${kdrNext('recover', '--dry-run')} shows the plan, and 
 const CANCEL_HINT = advise`Ctrl-C stops a run safely. ${kdrNext('runs', 'abandon')} then gives it up, and asks before it undoes the run's temporary changes`
 const LIST_HINT = advise`${kdr('clusters')} lists the clusters, ${kdr('backup', 'list')} the backups, and ${kdr('runs', 'list')} the runs`
 const VALIDATE_HINT = advise`${kdr('config', 'check')} checks the configuration, ${kdr('verify')} the cluster, and ${kdr('backup', 'verify', 'latest')} a backup`
+
+const SCENARIOS_HINT = advise`the scenarios are ${SCENARIO_IDS_TEXT}; ${kdr('show', 'SCENARIO', '--offline')} prints the steps of one`
+const RUN_HINT = advise`${kdrNext('recover')} runs the recovery that fits, and asks before every change; ${kdr('runs', 'list')} lists past runs`
 
 /** Hints for words that people try as a command. No hint suggests a command that changes something without asking. */
 const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
@@ -33,6 +36,9 @@ const HINT_BY_COMMAND: ReadonlyMap<string, Message> = new Map([
   ...['backup ls', 'backup history'].map((words) => [words, kdr('backup', 'list')] as const),
   ...['lab ls', 'lab list'].map((words) => [words, kdr('lab', 'status')] as const),
   ...['ls', 'list'].map((word) => [word, LIST_HINT] as const),
+  ...['scenarios', 'runbooks'].map((word) => [word, SCENARIOS_HINT] as const),
+  ...['demo', 'simulate', 'tutorial'].map((word) => [word, adviseOnPractice()] as const),
+  ...['run', 'execute'].map((word) => [word, RUN_HINT] as const),
   ['validate', VALIDATE_HINT],
   ['config validate', kdr('config', 'check')],
   ['config ls', kdr('config', 'show')],
@@ -56,7 +62,23 @@ const HINT_BY_FLAG: ReadonlyMap<string, string> = new Map([
   ...['-y', '--yes', '--auto-approve', '-auto-approve', '--assume-yes'].map((flag) => [flag, APPROVAL_HINT] as const),
   ...['--ci', '--no-input', '--batch'].map((flag) => [flag, APPROVAL_HINT] as const),
   ['-n', NAMESPACE_HINT],
+  ['--kubeconfig', 'set the variable KUBECONFIG to that file; --context chooses one of its contexts'],
 ])
+
+const isScenarioName = (word: string): boolean =>
+  ALL_SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(word))
+
+/** Drills and dry runs both rehearse a recovery, so people try the flags of one with the other. */
+const adviseOnFlag = (flag: string, argv: readonly string[]): Message | undefined => {
+  const scenario = argv.find(isScenarioName) ?? 'single-broker'
+  const practice = adviseOnPractice(scenario)
+  if (argv.includes('drill') && flag === '--dry-run')
+    return advise`${kdrNext('recover', scenario, '--dry-run', '--assume-failure')} shows the plan, and changes nothing; ${practice}`
+  if (argv.includes('recover') && flag === '--simulated') return practice
+  if (argv.includes('recover') && flag === '--ask')
+    return advise`remove --ask: at a terminal, a recovery always asks; ${practice}`
+  return HINT_BY_FLAG.get(flag)
+}
 
 const adviseOnCommand = (word: string, argv: readonly string[]): Message | undefined => {
   // After a command group, as in `kdr lab status`, the word may mean something else.
@@ -64,8 +86,7 @@ const adviseOnCommand = (word: string, argv: readonly string[]): Message | undef
   const group = argv.slice(0, argv.indexOf(word)).find((each) => groups.includes(each))
   if (group !== undefined) return HINT_BY_COMMAND.get(`${group} ${word}`) ?? `kdr ${group} --help lists its commands`
 
-  const isScenario = ALL_SCENARIOS.some(({ id, aliases = [] }) => [id, ...aliases].includes(word))
-  return isScenario
+  return isScenarioName(word)
     ? advise`${kdrNext('recover', word, '--dry-run')} shows the plan; without --dry-run, kdr recovers and asks before every change`
     : HINT_BY_COMMAND.get(word)
 }
@@ -76,7 +97,7 @@ const findUsageHint = ({ code }: CommanderError, quoted: string, argv: readonly 
   if (argv.includes('drill') && argv.includes('--list')) return `a drill plays one of these: ${SCENARIO_IDS_TEXT}`
   if (code === 'commander.invalidArgument' && quoted === 'full' && argv.includes('restore'))
     return 'write all instead of full: it restores the metadata and the data'
-  if (code === 'commander.unknownOption') return HINT_BY_FLAG.get(quoted.replace(/=.*/s, ''))
+  if (code === 'commander.unknownOption') return adviseOnFlag(quoted.replace(/=.*/s, ''), argv)
   if (code === 'commander.excessArguments' && argv.includes('-n')) return NAMESPACE_HINT
   if (code === 'commander.missingArgument' && quoted === 'scenario')
     return advise`${SCENARIO_IDS_TEXT}: ${kdr('diagnose')} says which one fits`

@@ -114,7 +114,7 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   ['show topic --offline', 0, 'Recreate the topic'],
   ['show offsets --offline', 0, 'Set the offsets'],
   [`recover ${CONFIG} --cluster managed`, 7, 'NOT RECOVERED: kdr sees too little'],
-  [`recover single-broker ${CONFIG} --cluster managed`, 5, 'do the steps by hand'],
+  [`recover single-broker ${CONFIG} --cluster managed`, 5, 'prints the steps to do by hand'],
   [`recover complete-loss ${CONFIG} --cluster managed --dry-run --assume-failure`, 0, 'SIMULATED CLUSTER'],
   [`recover complete-loss ${CONFIG} --backup full_backup_20261226_022437 --dry-run`, 5, 'Complete cluster loss'],
   [`recover schema-registry ${CONFIG} --schemas survey.json --dry-run`, 21, 'is not a schema manifest'],

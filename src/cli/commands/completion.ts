@@ -197,7 +197,7 @@ const completeArgument = async (
   if (name === 'shell') return { words: toCompletionWords(SCRIPT_BY_SHELL.keys()), files: false }
   if (name === 'topic')
     return {
-      words: [...toCompletionWords(['exit-codes', 'guards', 'words']), ...listSubcommands(program)],
+      words: [...toCompletionWords(['exit-codes', 'guards', 'faults', 'words']), ...listSubcommands(program)],
       files: false,
     }
   return FILE_PLACEHOLDERS.has(name) ? FILE_OFFER : NO_OFFER

@@ -1,11 +1,13 @@
-// kdr help [topic]: prints the help of a command, the list of exit codes, of guards or of glossary words, or the
+// kdr help [topic]: prints the help of a command, the list of exit codes, guards, faults or glossary words, or the
 // meaning of one word, as in `kdr help isr`.
 import type { Command } from 'commander'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
+import { ALL_FAULTS, FAULT_DESCRIPTIONS } from '../../ports/faults.ts'
 import { findVariant, loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
+import { formatFaultList } from '../output/faults.ts'
 import { wrapText } from '../output/text.ts'
 
 export const spec = defineCommand({ examples: ['kdr help recover complete-loss', 'kdr help guards', 'kdr help isr'] })
@@ -161,6 +163,18 @@ const HELP_TOPICS: Readonly<Record<string, HelpTopic>> = {
       ]),
     ],
     json: () => ({ schema: 'kdr/guards/1', guards: listGuards() }),
+  },
+  faults: {
+    lines: () => [
+      'kdr lab break FAULT and kdr drill SCENARIO --fault FAULT cause these faults:',
+      ...formatFaultList(ALL_FAULTS),
+      '',
+      'kdr drill SCENARIO --fault lists only those of one scenario.',
+    ],
+    json: () => ({
+      schema: 'kdr/faults/1',
+      faults: ALL_FAULTS.map((name) => ({ name, means: FAULT_DESCRIPTIONS[name] })),
+    }),
   },
   words: {
     lines: (columns) =>

@@ -32,7 +32,6 @@ import { wrapMarkdownPage } from '../output/text.ts'
 import { openOwnSteps, openOwnStepsOffline, selectOffline } from '../run/own-steps.ts'
 import { openOperationPorts } from '../run/ports.ts'
 import { validateScenarioFlags } from '../run/scenario.ts'
-import { noPlatformError } from '../wiring/no-platform.ts'
 import { surveyAllAspects, withWorld } from '../wiring/world.ts'
 import { renderRunbookPage } from './show-page.ts'
 
@@ -220,6 +219,17 @@ const renderOfflinePage = async (
   })
 }
 
+/** Without a platform, this page is the only way to recover. So it then falls back to the offline checklist. */
+export const renderScenarioPage = async (
+  invocation: InvocationOf<typeof spec>,
+  world: World,
+  scenario: Scenario,
+): Promise<string> => {
+  const page = renderClusterPage(invocation, world, scenario, invocation.options)
+  if (world.settings.platform.kind !== 'none') return page
+  return (await page.catch(onCode(null, 'nothing-seen'))) ?? renderOfflinePage(invocation, scenario, true)
+}
+
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { args, options, terminal } = invocation
   const print = (page: string): void => terminal.out(...wrapMarkdownPage(page, terminal))
@@ -236,27 +246,6 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   validateScenarioFlags(scenario, options)
   if (options.offline) print(await renderOfflinePage(invocation, scenario))
   else
-    await withWorld(invocation, 'read', async (world) =>
-      print(await renderClusterPage(invocation, world, scenario, invocation.options)),
-    )
+    await withWorld(invocation, 'read', async (world) => print(await renderScenarioPage(invocation, world, scenario)))
   return 'ok'
-}
-
-/**
- * Prints the steps to do by hand, when `kdr recover` knows only the Kafka addresses and so cannot start or stop nodes.
- * It falls back to the offline checklist if the cluster cannot be read. It always ends by throwing `no-platform`,
- * because nothing was recovered.
- */
-export const printManualRecovery = async (
-  invocation: Invocation,
-  world: World,
-  scenario: Scenario,
-  choices: ScenarioChoices = {},
-): Promise<never> => {
-  const { terminal } = invocation
-  if (terminal.format === 'text') {
-    const page = await renderClusterPage(invocation, world, scenario, choices).catch(onCode(null, 'nothing-seen'))
-    terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, scenario, true)), terminal), '')
-  }
-  throw noPlatformError(world.name, advise`do the steps by hand, then run ${kdr('diagnose')}`)
 }

@@ -24,7 +24,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { listMirrorServices, type PairSettings } from '../../model/pair/pair.ts'
 import type { ChosenCluster } from '../../operations/world.ts'
 import { seconds } from '../../units.ts'
-import type { CommonOptions } from '../flags.ts'
+import { adviseOnPractice, type CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { printWrapped } from '../output/text.ts'
 
@@ -92,8 +92,8 @@ export const describeNamedClusters = ({ config, configured, labs, unreadableLabs
 export const formatNoClusterHint = ({ config, configured, labs }: NamedClusters, several: Message): Message => {
   if (configured.length + labs.length > 0) return several
   return config.path === null
-    ? advise`${kdrNext('config', 'init')} writes a commented example; ${kdr('lab', 'up')} makes a cluster to practise on`
-    : advise`describe your cluster in ${config.path}: remove the # from its example, then run ${kdr('config', 'check')}`
+    ? advise`${kdrNext('config', 'init')} writes a commented example; ${adviseOnPractice()}`
+    : advise`describe your cluster in ${config.path}: remove the # from its example, then run ${kdr('config', 'check')}; ${adviseOnPractice()}`
 }
 
 const resolveClusterName = (clusters: NamedClusters, labs: LabLookup): string => {

@@ -116,8 +116,33 @@ it.each([
   ['diagnose --bootstrap-server', 2, /'--bootstrap <addresses>' argument missing/],
   ['restore latest', 2, /kdr backup restore --help/],
   ['recover single-broker -y', 2, /--allow/],
+  ['scenarios', 2, /single-broker.*complete-loss/s],
+  ['demo', 2, /kdr drill single-broker --simulated --ask/],
+  ['run', 2, /kdr recover/],
+  ['recover single-broker kafka-2', 2, /--broker ID/],
+  ['diagnose --kubeconfig file', 2, /KUBECONFIG/],
+  ['drill quorum --dry-run', 2, /kdr recover quorum --dry-run --assume-failure/],
+  ['recover multi-broker --simulated', 2, /kdr drill multi-broker --simulated --ask/],
+  ['recover --ask', 2, /always asks/],
+  ['recover single-broker', 2, /kdr drill single-broker --simulated --ask/],
 ])('responds to kdr %s, a habit from other tools, with a helpful answer', async (line, exit, answer) => {
   const { code, out, err } = await kdr(line.split(' '))
   expect(code).toBe(exit)
   expect(out + err).toMatch(answer)
+})
+
+it('lists each command on one line, and ends with examples, within 45 lines of 80 columns', async () => {
+  const lines = (await kdr(['--help'])).out.trimEnd().split('\n')
+  expect(lines.length).toBeLessThanOrEqual(45)
+  expect(lines.filter((line) => line.length > 80)).toEqual([])
+  for (const command of buildCommandTree('0', async () => {}).commands)
+    expect(lines).toContainEqual(expect.stringMatching(`^ {2}${command.name()} +${command.description()}$`))
+  expect(lines.slice(-3).join('\n')).toMatch(/kdr recover .*--simulated --ask/s)
+})
+
+it('lists the scenarios in the help of kdr drill, and the faults in a help topic', async () => {
+  const { out } = await kdr(['drill', '--help'])
+  for (const { id } of ALL_SCENARIOS) expect(out).toContain(`\n  ${id} `)
+  expect(out).not.toContain('wipe-controller')
+  expect((await kdr(['help', 'faults'])).out).toContain('wipe-controller')
 })

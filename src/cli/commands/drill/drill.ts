@@ -23,10 +23,12 @@ import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
+import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
+import { formatFaultList } from '../../output/faults.ts'
 import { writeUnfinishedJunit } from '../../output/junit.ts'
 import type { AdviceLayout } from '../../output/next.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
@@ -37,7 +39,7 @@ import { openRunSession } from '../../run/session.ts'
 import { refineSelection } from '../../terminal.ts'
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
-import { formatFaultList, LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
+import { LAB_PROFILE_HELP, rejectStandbyFlags, STANDBY_FLAGS } from '../lab/lab.ts'
 import { BACKUP_DRILL_FLAGS, requireFittingBackupFlags } from './backup/flags.ts'
 import { type DrillCluster, formatDrillResult } from './cluster.ts'
 import { writeDrillJunit } from './junit.ts'
@@ -55,7 +57,9 @@ export const spec = defineCommand({
     },
     '--kafka <version>': { help: 'Kafka version', choices: LAB_VERSIONS },
     '--fault [name]': {
-      help: 'what to break (default: the usual cause); without a name, list the faults of this scenario',
+      help:
+        'what to break (default: the usual cause); ' +
+        'without a name, list the faults of this scenario; kdr help faults lists all',
       choices: ALL_FAULTS,
     },
     '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES },
@@ -73,23 +77,21 @@ export const spec = defineCommand({
     '--seed <number>':
       'seed of a simulated drill; the same seed breaks the same nodes, but times and counts vary in a drill with backups',
   },
+  moreHelp: () =>
+    [
+      '',
+      'Scenarios:',
+      ...[...ALL_SCENARIOS, { id: 'failover', title: 'Failover to a standby, and back' }].map(
+        ({ id, title }) => `  ${id.padEnd(17)}${title}`,
+      ),
+    ].join('\n'),
   examples: [
-    'kdr drill single-broker',
-    'kdr drill multi-broker --simulated',
-    'kdr drill complete-loss --simulated --ask',
+    'kdr drill single-broker --simulated --ask',
     'kdr drill single-broker --kafka 3.9 --fault hang-broker --keep',
-    'kdr drill zookeeper --profile messy',
-    'kdr drill topic --fault delete-topic',
     'kdr drill multi-broker --cluster lab',
-    'kdr drill complete-loss --store s3://rehearsals/kafka',
-    'kdr drill complete-loss --protect',
-    'kdr drill complete-loss --backup-of prod',
-    "kdr drill complete-loss --backup-of prod --topic 'orders*'",
-    'kdr drill failover',
-    'kdr drill failover --fault freeze-link --mirror connect',
-    'kdr drill single-broker --platform docker --kafka 3.5 --fault remove-broker',
-    'kdr drill single-broker --platform kubernetes --kafka 4',
     'kdr drill single-broker --platform kubernetes --cluster staging',
+    "kdr drill complete-loss --backup-of prod --topic 'orders*'",
+    'kdr drill failover --fault freeze-link --mirror connect',
   ],
   formats: STREAMING_FORMATS,
 })
@@ -121,7 +123,11 @@ const formatDrillReport = (
     outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
   const rto =
     report.rtoSeconds === null || outcome !== 'recovered' ? '' : ` in ${formatDurationSeconds(report.rtoSeconds)}`
-  const notRead = unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`
+  const foundLost = ledger.lost > 0 ? `at least ${ledger.lost} lost` : 'loss unknown'
+  const score =
+    unread === 0
+      ? `${ledger.lost} lost, ${ledger.duplicated} duplicated`
+      : `${foundLost}; ${plural(unread, 'partition')} not read`
   const assessed =
     assessment.lost === null
       ? `unknown: ${nameCommand('assess')} cannot tell what was lost`
@@ -137,7 +143,7 @@ const formatDrillReport = (
       ),
     ],
     ['Recovery', `${outcome}${expected}${rto}`],
-    ['Written', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
+    ['Written', `${ledger.acknowledged} acknowledged, ${score}`],
     ledger.lostSeconds !== undefined && [
       'Protected',
       `kdr protect lost the last ${formatDurationSeconds(ledger.lostSeconds)} of records; ` +

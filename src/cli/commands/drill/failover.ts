@@ -21,6 +21,7 @@ import type { PairWorld } from '../../../operations/world.ts'
 import { type FaultInjector, PAIR_DRILL_FAULTS, type PairDrillFault } from '../../../ports/faults.ts'
 import { plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
+import { formatFaultList } from '../../output/faults.ts'
 import { combineSinks } from '../../output/renderers.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { loadTextStyle, printLines } from '../../output/text.ts'
@@ -31,7 +32,7 @@ import { getLabsFolder, type LabLookup } from '../../wiring/cluster-names.ts'
 import { createNamespacePair, getLabPaths, loadDrillClients, loadLabApi } from '../../wiring/labs.ts'
 import { openPair } from '../../wiring/pair.ts'
 import { openLabLookup, openLocalState } from '../../wiring/world.ts'
-import { formatFaultList, toStandbyOptions } from '../lab/lab.ts'
+import { toStandbyOptions } from '../lab/lab.ts'
 import {
   createLabProgressPrinter,
   DEFAULT_DRILL_KAFKA_VERSION,

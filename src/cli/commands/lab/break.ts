@@ -8,9 +8,10 @@ import { LAB_SAMPLE_TOPIC } from '../../../model/lab.ts'
 import { ALL_FAULTS } from '../../../ports/faults.ts'
 import { parseBrokerIdFlag } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
+import { formatFaultList } from '../../output/faults.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
 import { loadLabApi } from '../../wiring/labs.ts'
-import { formatFaultList, LAB_NAME_FLAG, resolveLabName } from './lab.ts'
+import { LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -28,14 +29,9 @@ export const spec = defineCommand({
   ],
 })
 
-export const run = async ({
-  terminal,
-  interruption,
-  args,
-  options,
-  env,
-}: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const name = await resolveLabName(options.name, env)
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { terminal, interruption, args, options, env } = invocation
+  const name = await resolveLabName(invocation)
   const fault = ALL_FAULTS.find((known) => known === args[0])
   if (fault === undefined)
     throw usageError(

@@ -7,8 +7,9 @@ import { LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 
 export const spec = defineCommand({ flags: LAB_NAME_FLAG, examples: ['kdr lab down --name old'] })
 
-export const run = async ({ terminal, options, env }: InvocationOf<typeof spec>): Promise<ExitName> => {
-  const name = await resolveLabName(options.name, env)
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { terminal, env } = invocation
+  const name = await resolveLabName(invocation)
   await (await loadLabApi()).takeLabDown(name, getLabsFolder(env))
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-down/1', name })
   else terminal.out(`${name} is removed`)

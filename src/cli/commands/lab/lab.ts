@@ -1,7 +1,7 @@
-// The code that `kdr lab` and `kdr drill` share: choosing a lab, printing its status, and the help on faults. A lab can
-// have a standby, which is a second cluster that MirrorMaker 2 fills.
-import { Help } from 'commander'
+// The code that `kdr lab` and `kdr drill` share: choosing a lab, and printing its status. A lab can have a standby,
+// which is a second cluster that MirrorMaker 2 fills.
 import { usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
 import {
   LAB_MIRROR_KINDS,
   type LabProfile,
@@ -10,7 +10,6 @@ import {
   type LabVersion,
 } from '../../../model/lab.ts'
 import { MIRROR_POLICIES } from '../../../model/pair/pair.ts'
-import { FAULT_DESCRIPTIONS, FAULTS_BY_PLATFORM, type Fault } from '../../../ports/faults.ts'
 import type { OptionsOf } from '../../flags.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable } from '../../output/text.ts'
@@ -58,12 +57,27 @@ export const toStandbyOptions = (options: StandbyFlagOptions): LabStandbyOptions
  * Returns the name that was given, or else that of the only lab. Throws `lab-not-found` (exit usage) if there are
  * several labs and none is called `lab`.
  */
-export const resolveLabName = async (named: string | undefined, env: Invocation['env']): Promise<string> => {
+const findLabName = async (named: string | undefined, env: Invocation['env']): Promise<string> => {
   if (named !== undefined) return named
   const labs = (await openLabLookup(env)).listMain?.() ?? []
   if (labs.length <= 1) return labs[0] ?? DEFAULT_LAB_NAME
   if (labs.includes(DEFAULT_LAB_NAME)) return DEFAULT_LAB_NAME
   throw usageError(`no lab was named; known labs: ${labs.join(', ')}`, 'name one with --name <lab>', 'lab-not-found')
+}
+
+/** Chooses the lab. Only --name selects one, so this throws `other-cluster` if --cluster names something else. */
+export const resolveLabName = async ({
+  options,
+  globals: { cluster },
+  env,
+}: Invocation<OptionsOf<typeof LAB_NAME_FLAG>>): Promise<string> => {
+  const name = await findLabName(options.name, env)
+  if (cluster === undefined || cluster === name) return name
+  throw usageError(
+    `this command would use the lab ${name}, and not ${cluster}`,
+    `replace --cluster with --name ${shellQuote(cluster)}`,
+    'other-cluster',
+  )
 }
 
 const formatLabStatus = (lab: LabStatus): readonly string[] => {
@@ -92,20 +106,4 @@ const formatLabStatus = (lab: LabStatus): readonly string[] => {
 export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
   if (terminal.format === 'json') terminal.json(lab)
   else terminal.out(...formatLabStatus(lab))
-}
-
-const FAULT_PLATFORMS = ['process', 'docker', 'kubernetes'] as const
-
-/** Names the platforms that support a fault. Returns an empty text if all do. */
-const formatFaultPlatforms = (fault: Fault): string => {
-  const platforms = FAULT_PLATFORMS.filter((platform) => FAULTS_BY_PLATFORM[platform].includes(fault))
-  return platforms.length === FAULT_PLATFORMS.length ? '' : ` (${platforms.join(', ')})`
-}
-
-export const formatFaultList = (faults: readonly Fault[]): readonly string[] => {
-  const help = new Help()
-  const width = Math.max(...faults.map((fault) => fault.length))
-  return faults.flatMap((fault) =>
-    help.formatItem(fault, width, `${FAULT_DESCRIPTIONS[fault]}${formatFaultPlatforms(fault)}`, help).split('\n'),
-  )
 }

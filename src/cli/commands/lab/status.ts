@@ -8,8 +8,9 @@ import { LAB_NAME_FLAG, printLabStatus, resolveLabName } from './lab.ts'
 
 export const spec = defineCommand({ flags: LAB_NAME_FLAG, examples: ['kdr lab status --output json'] })
 
-export const run = async ({ terminal, options, env }: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { terminal, env } = invocation
   const { readLabStatus } = await loadLabApi()
-  printLabStatus(terminal, await readLabStatus(await resolveLabName(options.name, env), getLabsFolder(env)))
+  printLabStatus(terminal, await readLabStatus(await resolveLabName(invocation), getLabsFolder(env)))
   return 'ok'
 }

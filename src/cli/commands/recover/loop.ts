@@ -193,11 +193,7 @@ const runRecovery = async (
   const entry = resolveScenario(scenario)
   const { maxStarts, parallelPods, ...others } = readRecoveryChoices(invocation, entry)
   const choices = { ...others, ...starts.options, ...(broker !== null && { broker }), ifNeeded: true }
-  const exit = await recoverOrExplain(
-    invocation,
-    { ...request, dryRun: options.dryRun, scenario: entry, choices },
-    ports,
-  )
+  const exit = await recoverOrExplain({ ...request, dryRun: options.dryRun, scenario: entry, choices }, ports)
   return { exit, events }
 }
 

@@ -2,12 +2,14 @@
 import { resolve } from 'node:path'
 import { pick } from '../../../collections.ts'
 import type { ExitName } from '../../../errors.ts'
+import { advise, kdrNext } from '../../../model/advice.ts'
 import { type OperationPorts, onOpenWorld } from '../../../operations/ports.ts'
 import { type RecoverRequest, recover } from '../../../operations/recover/recover.ts'
 import type { RecoveryChoices } from '../../../operations/requests.ts'
 import type { Scenario } from '../../../scenarios/scenario.ts'
-import type { Invocation, InvocationOf } from '../../invocation.ts'
+import type { InvocationOf } from '../../invocation.ts'
 import { readRestoreSettings } from '../../wiring/backup-store.ts'
+import { noPlatformError } from '../../wiring/no-platform.ts'
 import { readRestoreFlags } from '../backup/restore/flags.ts'
 import type { spec } from './spec.ts'
 
@@ -29,17 +31,18 @@ export const readRecoveryChoices = (invocation: InvocationOf<typeof spec>, { reb
   }
 }
 
-/** Without a platform, kdr cannot start or stop nodes. It then prints the steps to do by hand instead. */
-export const recoverOrExplain = async (
-  invocation: Invocation,
-  request: RecoverRequest,
-  ports: OperationPorts,
-): Promise<ExitName> => {
+/** Without a platform, kdr cannot start or stop nodes. It then refuses, and says how to get the steps by hand. */
+export const recoverOrExplain = async (request: RecoverRequest, ports: OperationPorts): Promise<ExitName> => {
   const { scenario, choices, dryRun } = request
   const world = await ports.openWorld(dryRun ? 'read' : 'write', scenario.rebuilds)
   try {
-    if (world.settings.platform.kind === 'none' && scenario.subject === undefined)
-      return await (await import('../show.ts')).printManualRecovery(invocation, world, scenario, choices)
+    if (world.settings.platform.kind === 'none' && scenario.subject === undefined) {
+      const broker = typeof choices.broker === 'number' ? ['--broker', choices.broker] : []
+      throw noPlatformError(
+        world.name,
+        advise`${kdrNext('show', scenario.id, ...broker)} prints the steps to do by hand`,
+      )
+    }
     return (await recover(request, onOpenWorld(ports, world))).exit
   } finally {
     await world.close()

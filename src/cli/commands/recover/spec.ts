@@ -17,6 +17,7 @@ import {
   STREAMING_FORMATS,
 } from '../../flags.ts'
 import { type CommandVariant, defineCommand } from '../../invocation.ts'
+import { HELP_COLUMNS } from '../../output/overview.ts'
 import { wrapText } from '../../output/text.ts'
 import { RESTORE_FLAGS } from '../backup/restore/flags.ts'
 
@@ -78,8 +79,6 @@ const listOwnFlags = ({ flags }: Scenario): FlagTable =>
       return help === undefined ? [] : [[syntax, { ...flag, help }]]
     }),
   )
-
-const HELP_COLUMNS = 80
 
 const formatScenarioRows = (scenario: Scenario): readonly string[] => {
   const { id, aliases = [], title } = scenario

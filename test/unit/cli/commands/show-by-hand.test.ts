@@ -1,10 +1,9 @@
 // A recovery of a cluster of which kdr reaches only Kafka: steps for a person, and no change.
 import { expect, it } from 'vitest'
-import { printManualRecovery } from '../../../../src/cli/commands/show.ts'
+import { renderScenarioPage } from '../../../../src/cli/commands/show.ts'
 import type { Invocation } from '../../../../src/cli/invocation.ts'
 import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
 import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no-platform.ts'
-import { kdr, spellCommands } from '../../../../src/model/advice.ts'
 import type { World } from '../../../../src/operations/world.ts'
 import { SCENARIOS } from '../../../../src/scenarios/index.ts'
 import { createSurveyTaker } from '../../../../src/survey/observe.ts'
@@ -32,12 +31,10 @@ const reach = async (broken: boolean): Promise<World> => {
 }
 
 it.each(SCENARIOS)(
-  'prints the manual steps of $id, and refuses to run them, if kdr has no platform through which to control the nodes',
+  'prints the manual steps of $id if kdr has no platform through which to control the nodes',
   async (entry) => {
-    const lines: string[] = []
     const terminal = {
       format: 'text',
-      out: (...more: string[]) => lines.push(...more),
       err: () => {},
       redact: (text: string) => text,
     }
@@ -50,12 +47,7 @@ it.each(SCENARIOS)(
       terminal,
       interruption,
     } as unknown as Invocation
-    await expect(printManualRecovery(invocation, await reach(true), entry)).rejects.toMatchObject({
-      code: 'no-platform',
-      exit: 'refused',
-      hint: expect.stringContaining(spellCommands(kdr('diagnose'))),
-    })
-    const page = lines.join('\n')
+    const page = await renderScenarioPage(invocation, await reach(true), entry)
     expect(page).toContain(`# ${entry.title}`)
     expect(page.match(/^## \d+\. /gm)).toHaveLength(entry.outline.length)
     expect(page).not.toMatch(/^kdr recover/m)

@@ -142,14 +142,15 @@ export const rehearse = async <Options>(
 
   const { lacksData, changes, endsAt } = rehearsal
   const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal)
+  const absentFailure = findAbsentFailure(rehearsal)
+  let hint = rehearsalHint
+  if (absentFailure !== null) hint = kdr('recover', absentFailure, '--dry-run', '--assume-failure')
   // With --assume-failure, do not ask the diagnosis for advice: it would advise recovering nodes that are healthy.
-  const hint =
-    deps.isDryRun && outcome === 'refused' && !deps.assumesFailure
-      ? avoidOwnCommand(deps, await adviseAfterRefusal(deps, rehearsalHint))
-      : rehearsalHint
+  else if (deps.isDryRun && outcome === 'refused' && !deps.assumesFailure)
+    hint = avoidOwnCommand(deps, await adviseAfterRefusal(deps, rehearsalHint))
   const advice = hint === null ? null : toAdviceRecord(hint)
 
-  if (deps.isDryRun) showSummary(rehearsal)
+  if (deps.isDryRun) showSummary(rehearsal, absentFailure)
   show({
     type: 'run.finished',
     run: 'dry-run',
@@ -186,22 +187,21 @@ const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
   return { ...REHEARSED, message: `${REHEARSED.message}; ${detail}`, verdict: buildVerdict({ detail }) }
 }
 
-/** Ends a dry run with its list of changes. On a healthy cluster, it also says how to see the plan anyway. */
-const showSummary = ({ deps, memory, changes, unlikely, endsAt, isOver, show }: RehearsalState): void => {
+/** Returns the name of the scenario if its dry run has ended early on a healthy cluster, and otherwise null. */
+const findAbsentFailure = ({ deps, memory: { last }, isOver }: RehearsalState): string | null => {
+  const { id, isOwnRecovery } = deps.scenario
+  if (!deps.isDryRun || !isOver || deps.assumesFailure || isOwnRecovery === undefined) return null
+  if (last === null || deps.diagnose(last).verdict !== 'healthy') return null
+  return nameScenario(id, last)
+}
+
+/** Ends a dry run with its list of changes. On a healthy cluster, it also names the other ways to rehearse. */
+const showSummary = ({ changes, unlikely, endsAt, show }: RehearsalState, absentFailure: string | null): void => {
   const planned = changes.filter((change) => !unlikely.includes(change))
   if (planned.length > 0) show(toPlanEvent({ done: 0, changes: planned, endsAt }))
-  const { id, isOwnRecovery } = deps.scenario
-  if (
-    !isOver ||
-    deps.assumesFailure ||
-    isOwnRecovery === undefined ||
-    memory.last === null ||
-    deps.diagnose(memory.last).verdict !== 'healthy'
-  )
-    return
-  const name = nameScenario(id, memory.last)
-  const text = advise`nothing is broken. Add --assume-failure to see the plan for this failure.
-      To read its steps: ${kdr('show', name)}. To practise on a disposable cluster: ${kdr('drill', name)}`
+  if (absentFailure === null) return
+  const text = advise`nothing is broken. To read the steps of this recovery: ${kdr('show', absentFailure)}.
+      To practise on a disposable cluster: ${kdr('drill', absentFailure)}`
   show({ type: 'note', text })
 }
 

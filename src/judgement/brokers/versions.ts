@@ -16,6 +16,8 @@ const RELEASE_RANGES: Readonly<Record<string, string>> = {
 }
 const AFTER_KNOWN_RELEASES = '4.2 or later'
 
+export const nameRelease = (release: string): string => RELEASE_RANGES[release] ?? release
+
 interface VersionGroup {
   readonly version: string
   readonly brokers: readonly number[]
@@ -26,7 +28,7 @@ export const groupBrokersByVersion = ({ brokers }: Survey): readonly VersionGrou
   const versions = valueForDisplay(brokers, []).flatMap(({ id, release }) => {
     // `release` is undefined if kdr has not read it, and null if it is newer than those that kdr knows.
     if (release === undefined) return []
-    return [{ id, version: release === null ? AFTER_KNOWN_RELEASES : (RELEASE_RANGES[release] ?? release) }]
+    return [{ id, version: release === null ? AFTER_KNOWN_RELEASES : nameRelease(release) }]
   })
   return [...groupBy(versions, ({ version }) => version)]
     .map(([version, group]) => ({ version, brokers: group.map(({ id }) => id) }))

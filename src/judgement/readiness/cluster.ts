@@ -18,6 +18,7 @@ import {
 } from '../../model/partitions.ts'
 import { nameVerdict, type SurveyedBroker } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
+import { nameRelease } from '../brokers/versions.ts'
 import { joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import { isBrokerCordoned, placeReplica } from '../plans/reassignment.ts'
 import { planThrottleRemoval } from '../plans/stalled-replicas.ts'
@@ -463,7 +464,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
       unsupported.map(({ id }) => id),
       'runs',
       'run',
-    )} Kafka ${oldest.release}, ` + `released in ${oldest.since}`,
+    )} Kafka ${nameRelease(oldest.release)}, released in ${oldest.since} or before`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; ' +
       'your vendor may do so for longer',
   )

@@ -509,6 +509,7 @@ export const checkHangingTransactions = (): Step => {
     resolve: async (world) => {
       const first = await surveyTransactions(world)
       brokers = valueForDisplay(first.brokers, []).map(({ id }) => id)
+      if (isProjected(first)) return { nothing: 'kdr looks for hanging transactions once the brokers are back' }
       if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
 
       const suspects = listHanging(first.transactions.value)

@@ -26,6 +26,7 @@ import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { findProvenStop, type StopEvidence } from '../../model/broker-stop.ts'
 import { type ClusterContents, isInfrastructureTopic } from '../../model/contents.ts'
 import { hasFacts } from '../../model/facts.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
@@ -214,7 +215,9 @@ export const checkCompleteLoss = (
       if (backup === null)
         return {
           blocked: `${found.target.because}, and there is no backup to restore from`,
-          hint: 'name the store that has the backups: add --store FOLDER or --store s3://bucket/prefix',
+          hint:
+            'if another store has backups, add --store FOLDER or --store s3://bucket/prefix. ' +
+            `To rehearse on a cluster that still works, first make one with ${nameCommand('backup create')}`,
         }
       if (world.platform.rebuild !== null) return found
       const { cluster } = (await world.survey()).target

@@ -216,10 +216,12 @@ export const checkRestoredSchemas = (
       return { schemas: known({ ...result, problems: [], hasWritten: false }, topic) }
     },
     expect: (now) => now,
-    done: ({ schemas }) =>
-      schemas.known
-        ? { state: 'done', detail: describeRecordCheck(schemas.value) }
-        : { state: 'not-started', detail: 'not checked' },
+    done: ({ schemas }) => {
+      if (!schemas.known) return { state: 'not-started', detail: 'not checked' }
+      const detail = describeRecordCheck(schemas.value)
+      // A check without a decoded record gets no tick.
+      return { state: 'done', detail, brief: detail, warning: schemas.value.decoded.length === 0 && 'notice' }
+    },
     shortfalls: listRecordShortfalls,
     coverage: describeRecordCoverage,
   })

@@ -3,12 +3,6 @@
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { formatAssessment } from '../../src/cli/commands/assess/output.ts'
 import { formatBackupList, toBackupListRow } from '../../src/cli/commands/backup/output.ts'
-import {
-  checkBrokersReachable,
-  checkPlatformVisible,
-  checkQuorumVisible,
-} from '../../src/cli/commands/doctor/cluster.ts'
-import { printDoctorReport } from '../../src/cli/commands/doctor/doctor.ts'
 import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
 import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
 import type { RunResultReport } from '../../src/cli/output/renderers.ts'
@@ -22,7 +16,6 @@ import { executeRun } from '../../src/engine/runner.ts'
 import type { ExitName } from '../../src/errors.ts'
 import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
 import { spellCommands } from '../../src/model/advice.ts'
-import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
@@ -32,11 +25,9 @@ import { hours, minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { makeReadyFacts } from '../helpers/readiness.ts'
 import { asKnown, SURVEY_TIME } from '../helpers/survey.ts'
-import { composeRebuild, openBackedUpCluster } from '../simulated/complete-loss-setup.ts'
-import { getDisasters } from '../simulated/disasters.ts'
+import { openBackedUpCluster } from '../simulated/complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../simulated/harness.ts'
 import { SimPair } from '../simulated/pair.ts'
-import { exportManifestFile, openWithSchemas } from '../simulated/registry-setup.ts'
 import { backUpSimulation, composeRestore, openSourceCluster } from '../simulated/restore-setup.ts'
 import type { Simulation } from '../simulated/simulation.ts'
 
@@ -97,33 +88,6 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
   'single-broker': async () =>
     showRun(await composeRecovery('single-broker', await breakCluster('kill-broker')), { exit: 'ok', shows: 'plan' }),
 
-  'multi-broker': async () =>
-    showRun(await composeRecovery('multi-broker', await breakCluster('kill-two')), { exit: 'ok', shows: 'plan' }),
-
-  quorum: async () =>
-    showRun(await composeRecovery('zookeeper', await breakCluster('stop-zookeeper')), { exit: 'ok', shows: 'plan' }),
-
-  refusal: async () =>
-    showRun(await composeRecovery('single-broker', await breakCluster('kill-two')), { exit: 'refused' }),
-
-  'schema-registry': async () => {
-    const simulation = await openWithSchemas()
-    const { file } = await exportManifestFile(simulation)
-    await breakCluster('lose-schemas', simulation)
-    return showRun(await composeRecovery('schema-registry', simulation, { schemas: file }), {
-      exit: 'ok',
-      shows: 'plan',
-    })
-  },
-
-  'complete-loss': async () => {
-    const cluster = await openBackedUpCluster({ mode: 'kraft' })
-    await cluster.simulation.clock.sleep(minutes(11))
-    getDisasters(cluster.simulation).loseEverything()
-    await cluster.simulation.clock.sleep(seconds(30))
-    return showRun(composeRebuild(cluster).deps, { exit: 'ok', shows: 'loss' })
-  },
-
   failover: async () => {
     const pair = await (await new SimPair().warmUp()).losePrimary()
     return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report: createPairReporter(COLUMNS) })
@@ -139,17 +103,6 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
       simulation.clock.now() + minutes(2),
       COLUMNS,
     )
-  },
-
-  'trial-restore': async () => {
-    const { simulation, store, name } = await openBackedUpCluster()
-    const { deps } = composeRestore(simulation, store, {
-      name,
-      topics: ['orders'],
-      topicPrefix: 'trial.',
-      groups: false,
-    })
-    return showRun(deps, { exit: 'ok', report: createRestoreReporter(deps.options, COLUMNS) })
   },
 
   'incomplete-restore': async () => {
@@ -181,16 +134,6 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
         { because: null, commands: ports.platform.commands, style, columns: COLUMNS },
       ),
     )
-  },
-
-  // Only checks of the cluster: the others depend on the machine.
-  doctor: async () => {
-    const survey = await composeRun(openSimulation()).deps.observe(STANDARD_ASPECTS, null, NO_ABORT)
-    const findings = [...checkPlatformVisible(survey), ...checkBrokersReachable(survey), checkQuorumVisible(survey)]
-    const lines: string[] = []
-    const terminal = { columns: COLUMNS, out: (...more: readonly string[]) => void lines.push(...more) }
-    printDoctorReport(terminal, style, { cluster: survey.target.cluster, findings }, [])
-    return [OMITTED, ...lines.map((line) => line || OMITTED)]
   },
 
   readiness: async () => {

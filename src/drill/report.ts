@@ -165,7 +165,7 @@ export const buildDrillReport = (
     phases,
     outcome: run.outcome,
     expectedOutcome,
-    lossAccepted: [...accepted.keys()],
+    lossAccepted: run.outcome === 'declined' ? [] : [...accepted.keys()],
     run: run.run,
     rtoSeconds: run.rtoSeconds,
     result: evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence),

@@ -125,9 +125,11 @@ const toResult = (
       ...listReportItems(facts, wanted, MISSING_REASON),
       ...listReportItems(facts, items.get('not-requested'), PARTIAL_REASON),
     ],
-    lacking: unread.some(({ kind }) => kind === 'topic' || kind === 'records')
-      ? [...loaded]
-      : unique(short).filter(isLoaded),
+    // A missing archive may have had records of any topic, so such a restore releases nothing to the prune.
+    lacking:
+      facts.chain.gaps?.length || unread.some(({ kind }) => kind === 'topic' || kind === 'records')
+        ? [...loaded]
+        : unique(short).filter(isLoaded),
   }
 }
 

@@ -2,12 +2,16 @@
 import { readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
+import { openDirectoryStore } from '../../../src/adapters/directory/open-directory.ts'
 import { getFirstSequence } from '../../../src/backup/read/links.ts'
+import { listNotedLosses } from '../../../src/backup/resets/noted-losses.ts'
+import { readAllNotes } from '../../../src/backup/resets/notes.ts'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { ProtectedStore } from '../../helpers/protected-store.ts'
 import { useCommandLine } from '../command-line.ts'
-import { openSimulation, type Simulation } from '../harness.ts'
+import { openSimulation } from '../harness.ts'
 import { operate } from '../operations.ts'
 import {
   backUpSimulation,
@@ -18,6 +22,7 @@ import {
   produceSampleRecords,
   SOURCE_TOPICS,
 } from '../restore-setup.ts'
+import type { Simulation } from '../simulation.ts'
 
 const openCommandLine = useCommandLine()
 
@@ -113,7 +118,7 @@ describe('the commands on a chain that lacks an archive', () => {
   /** Makes three backups, each with 10 records, and loses the cluster. */
   const openStory = async () => {
     const { kdr, deploy, store } = openCommandLine()
-    const source = deploy({ topics: SOURCE_TOPICS, groups: [] })
+    const source = deploy({ topics: SOURCE_TOPICS })
     const names: string[] = []
     for (const at of [0, 10, 20]) {
       await produceSampleRecords(source as unknown as Simulation, 'orders', 0, at, 10, 5)
@@ -122,7 +127,7 @@ describe('the commands on a chain that lacks an archive', () => {
     const remove = (prefix = '') => {
       for (const file of readdirSync(store)) if (file.startsWith(prefix)) rmSync(join(store, file))
     }
-    return { kdr, store, names, remove, target: deploy({ seed: 2, topics: [], groups: [] }) }
+    return { kdr, store, names, remove, target: deploy({ seed: 2, topics: [] }) }
   }
 
   it('refuse a named backup, let latest fall back, and print the restore of the rest', async () => {
@@ -144,8 +149,8 @@ describe('the commands on a chain that lacks an archive', () => {
     expect(await readRecords(target, 'r.orders')).toHaveLength(20)
   })
 
-  it('rebuild a cluster without the full backup', async () => {
-    const { kdr, names, remove, target } = await openStory()
+  it('rebuild a cluster without the full backup, and release nothing to the prune', async () => {
+    const { kdr, store, names, remove, target } = await openStory()
     remove(names[0])
     const text = expect.stringMatching(/records of orders up to .*--allow-gaps/)
     expect(await kdr('backup restore latest all')).toMatchObject({ code: 23, text })
@@ -153,6 +158,13 @@ describe('the commands on a chain that lacks an archive', () => {
     const rebuild = await kdr(`recover complete-loss --allow-gaps ${GRANTS}`)
     expect(rebuild.code, rebuild.text).toBe(20)
     expect((await dumpPartition(target, 'orders', 0))[0]).toBe('10 to 30')
+
+    expect((await kdr('backup create')).code).toBe(0)
+    const opened = openDirectoryStore({ path: store })
+    const losses = listNotedLosses(await readAllNotes(opened, NO_ABORT), await new ProtectedStore(opened).list())
+    expect(losses).toMatchObject([
+      { backup: { name: names[2] }, note: { lacking: expect.arrayContaining(['orders', 'people']) } },
+    ])
   })
 
   it('name a newer archive without its manifest, but wait for a backup that is about to end', async () => {

@@ -168,6 +168,8 @@ export interface KafkaBackupReader {
   features(signal: AbortSignal): Promise<Known<ClusterFeatures>>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
   readonly sizes?: (signal: AbortSignal) => Promise<ReadonlyMap<string, number>>
+  /** Counts the connections on which brokers have answered so far. It rises when a broker is back after a restart. */
+  readonly countConnections?: () => number
   /** Groups of every broker that answers, so the list may be incomplete. */
   groupNames(signal: AbortSignal): Promise<readonly string[]>
   /**

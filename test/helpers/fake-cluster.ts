@@ -127,6 +127,7 @@ export class FakeCluster {
   unreleased = 0
   largestUnreleased = 0
   fetched = 0
+  connections = 1
   /** Called before the answer to each fetch. */
   onFetch: (at: TopicPartition, offset: bigint, options: RawFetchOptions) => unknown = () => {}
 
@@ -141,6 +142,7 @@ export class FakeCluster {
   }
 
   readonly backup = {
+    countConnections: () => this.connections,
     topics: async (names: readonly string[] | null): Promise<TopicListing> => ({
       clusterId: this.clusterId,
       brokers: [{ id: 1, endpoint: this.endpoint, rack: null }],

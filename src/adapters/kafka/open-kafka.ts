@@ -155,6 +155,7 @@ export const openKafka = (
     brokerSettings: (signal) =>
       noneIfLacking(cluster, 'brokerSettings', readDynamicBrokerConfigs(cluster, signal), signal),
     sizes: (signal) => readPartitionSizes(cluster, signal),
+    countConnections: () => cluster.connections,
     groupOffsets: (groups, signal) => fetchGroupOffsets(cluster, groups, signal),
     runningGroups: (signal) => listRunningGroups(cluster, signal),
     shareGroupOffsets: (signal) => readShareGroupOffsets(cluster, recordReader, signal),

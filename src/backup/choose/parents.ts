@@ -124,12 +124,17 @@ export interface ParentSearch {
   readonly isWhole: boolean
 }
 
+export interface ParentCandidate extends ParentBackup {
+  /** The archives of its chain, the full backup first. */
+  readonly chain: readonly BackupManifest[]
+}
+
 /** Yields each backup that could be continued, the best first, or a text that says why its chain cannot be. */
 export async function* listParentCandidates(
   ports: { readonly store: BackupStoreReader; readonly cache?: CatalogCache },
   { clusterId, encryption, isWhole }: ParentSearch,
   signal: AbortSignal,
-): AsyncGenerator<ParentBackup | string> {
+): AsyncGenerator<ParentCandidate | string> {
   const { store, cache = createCatalogCache() } = ports
   const listing = await scanBackupStore(store, signal, cache)
   const links = linkBackups(listing)
@@ -145,8 +150,9 @@ export async function* listParentCandidates(
 
   for (const chain of preferCompleteChains(chains, links)) {
     const backupManifest = chain.at(-1) as BackupManifest
-    const openParent = async (): Promise<ParentBackup | string> => {
+    const openParent = async (): Promise<ParentCandidate | string> => {
       const parent = {
+        chain,
         backupManifest,
         manifest: (await openArchive(store, backupManifest.name, null, signal)).manifest,
       }

@@ -14,7 +14,7 @@ import { forEachConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { formatDuration, minutes, parseInstant } from '../../units.ts'
-import { listParentCandidates, type ParentSearch } from '../choose/parents.ts'
+import { listParentCandidates, type ParentCandidate, type ParentSearch } from '../choose/parents.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
@@ -44,6 +44,7 @@ import {
   TOPICS_PER_CONFIG_REQUEST,
 } from './options.ts'
 import { hasEveryOffset, isOffsetReadable } from './probe-log.ts'
+import { findRegrownLogs } from './regrown-logs.ts'
 
 export interface BackupTypeChoice {
   readonly type: 'full' | 'incremental'
@@ -196,19 +197,31 @@ const MAX_DOUBT_MS = minutes(1)
  */
 const checkParent = async (
   ports: CreateBackupPorts,
-  { manifest: parent }: ParentBackup,
+  candidate: ParentCandidate,
   source: BackupSourceState,
   signal: AbortSignal,
 ): Promise<CheckedParent> => {
+  const parent = candidate.manifest
   const plans = skipTopics(source.plans, await findTopicsToSkip(ports, parent, source, signal))
   const comparison = { parent, plans }
   const epochEnds = await readParentEpochEnds(ports, comparison, signal)
+  const regrown = await findRegrownLogs(ports, candidate, plans, signal)
   const compactionConfigs = await readCompactionConfigs(ports, comparison, signal)
   const unreadable =
     parent.status === 'complete' ? NO_PARTITIONS : await findUnreadablePartitions(ports, comparison, signal)
   const [present, now] = [new Set(source.topics.map(({ name }) => name)), ports.clock.now()]
   const continuous = ports.cache !== undefined
-  const facts = { present, plans, epochEnds, compactionConfigs, now, continuous, loading: source.loading, unreadable }
+  const facts = {
+    present,
+    plans,
+    epochEnds,
+    regrown,
+    compactionConfigs,
+    now,
+    continuous,
+    loading: source.loading,
+    unreadable,
+  }
 
   // A restart with `same_log` is not due to a truncation or a recreation. It may only be a precaution against missed
   // tombstones, which a look at the log can rule out.

@@ -34,6 +34,8 @@ export interface IncrementalFacts {
   readonly plans: readonly PartitionReadPlan[]
   /** For each partition, the end of the leader epoch in which the parent backup ended (OffsetForLeaderEpoch). */
   readonly epochEnds: ReadonlyMap<string, Known<bigint>>
+  /** The partitions whose log has another batch than the chain at the last stored offset. */
+  readonly regrown?: ReadonlySet<string>
   /** The compaction settings of topics with records after the parent, by topic. */
   readonly compactionConfigs: ReadonlyMap<string, Known<CompactionConfig>>
   readonly now: Instant
@@ -79,7 +81,7 @@ const describeRecoverableGap = (at: TopicPartition, { from, to }: OffsetGap): st
 const findPartitionBreak = (
   before: PartitionBackup,
   plan: PartitionReadPlan,
-  epochEnd: Known<bigint> | undefined,
+  { epochEnds, regrown }: IncrementalFacts,
 ): string | null => {
   const label = formatPartition(plan)
   const end = BigInt(before.end)
@@ -94,6 +96,7 @@ const findPartitionBreak = (
     )
   // Expired records are gone from the topic as well, so they are no reason to begin it again.
   if (end === 0n || plan.logStart > end) return null
+  const epochEnd = epochEnds.get(label)
   if (epochEnd === undefined || !epochEnd.known)
     return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
   if (epochEnd.value < end)
@@ -101,7 +104,7 @@ const findPartitionBreak = (
       `${label} ${TRUNCATED_REASON}: ` +
       `leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
     )
-  return null
+  return regrown?.has(label) ? `${label} ${TRUNCATED_REASON}: it now has other records before offset ${end}` : null
 }
 
 const MAX_CLOCK_SKEW_MS = minutes(5)
@@ -151,7 +154,7 @@ const findRereadReason = (
  * partitions are not listed: the backup just reads them from their start.
  */
 const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): ReadonlyMap<string, TopicRestart> => {
-  const { plans, epochEnds, loading } = facts
+  const { plans, loading } = facts
   const findInParent = createPartitionFinder(parent.partitions)
   const planned = buildPartitionIndex(plans)
   const wasLoading = listLoadingTopicsOfBackup(parent)
@@ -163,7 +166,7 @@ const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): Re
     const { topic } = plan
     const before = isBroken(topic) ? undefined : findInParent(plan)
     if (before === undefined) continue
-    const broken = findPartitionBreak(before, plan, epochEnds.get(formatPartition(plan)))
+    const broken = findPartitionBreak(before, plan, facts)
     if (broken !== null) restarts.set(topic, { topic, why: broken })
     if (restarts.has(topic)) continue
     const hasFinishedLoading = wasLoading.has(topic) && loading?.has(topic) !== true

@@ -234,7 +234,7 @@ export class BackupRounds {
         if (type === 'full' && status.runningFull === null) this.#beginFull(forcedFull)
         const name = buildProtectBackupName(type, ports.clock.now())
         status.runningFull = type === 'full' ? name : null
-        fingerprint = fingerprintPlan(plan)
+        fingerprint = fingerprintPlan(plan, ports.backup)
         return name
       },
       approveManifest: (final) => {

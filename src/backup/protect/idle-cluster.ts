@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto'
 import { inChunks } from '../../collections.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
-import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import type { KafkaBackupReader, TopicMetadata } from '../../ports/kafka-backup.ts'
 import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE } from '../../survey/replica-details.ts'
 import { type Millis, minutes } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
@@ -31,8 +31,9 @@ export interface ClusterFingerprint {
 
 type LogEnd = Pick<PartitionReadPlan, 'topic' | 'partition' | 'topicId' | 'leaderEpoch' | 'highWatermark'>
 
-const createLogsDigest = (clusterId: string | null) => {
-  const hash = createHash('sha256').update(String(clusterId))
+/** After a new connection, the same offsets may have other records (see create/regrown-logs.ts). */
+const createLogsDigest = (clusterId: string | null, backup: KafkaBackupReader) => {
+  const hash = createHash('sha256').update(`${clusterId} ${backup.countConnections?.()}`)
   return {
     add: (ends: readonly LogEnd[]): void =>
       void hash.update(
@@ -73,8 +74,8 @@ const computeMaxAge = ({ metadata }: BackupPlan): Millis =>
  * Returns the fingerprint of the cluster as a backup's plan has seen it. Returns null if an open transaction keeps
  * records out of that backup. The next backup may then get more records although no log has grown.
  */
-export const fingerprintPlan = (plan: BackupPlan): ClusterFingerprint | null => {
-  const logs = createLogsDigest(plan.clusterId)
+export const fingerprintPlan = (plan: BackupPlan, backup: KafkaBackupReader): ClusterFingerprint | null => {
+  const logs = createLogsDigest(plan.clusterId, backup)
   for (const plans of inChunks(plan.chosen.plans, LIST_OFFSETS_CHUNK_SIZE)) {
     if (plans.some(({ end, highWatermark }) => end !== highWatermark)) return null
     logs.add(plans)
@@ -106,7 +107,10 @@ export const isClusterUnchanged = async (
     options.schemasTopic,
     options.excludeTopics,
   )
-  const [logs, request] = [createLogsDigest(cluster.clusterId), createLeaderOffsetReader(ports.kafka, signal)]
+  const [logs, request] = [
+    createLogsDigest(cluster.clusterId, ports.backup),
+    createLeaderOffsetReader(ports.kafka, signal),
+  ]
 
   for (const rows of inChunks(listPartitions(kept), LIST_OFFSETS_CHUNK_SIZE)) {
     const answers = await request('high-watermark', rows)

@@ -67,6 +67,8 @@ export interface CatalogCache {
    * memory.
    */
   lastOutline: ArchiveOutline | null
+  /** The last result of `findRegrownLogs`. While its key holds, only the unsettled partitions are compared again. */
+  comparedLogs?: { readonly key: string; readonly unsettled: ReadonlySet<string> }
 }
 
 export const createCatalogCache = (): CatalogCache => ({

@@ -96,6 +96,7 @@ export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader 
     'groupOffsets',
     'fetchRaw',
     'sizes',
+    'countConnections',
   ]),
 })
 

@@ -130,6 +130,7 @@ export class ClusterClient {
   #quorumLeader: string | null = null
   /** Metadata of all topics that has just been read. */
   #cachedMetadata: SourcedMetadata | null = null
+  #lostConnections = 0
   #closed = false
 
   constructor(bootstrap: readonly string[], settings: LinkSettings, capabilities: CapabilityCache = { selfRun: true }) {
@@ -139,12 +140,20 @@ export class ClusterClient {
     this.#adviseOnTls = createTlsAdviser(settings)
   }
 
+  /** The number of links that have ever answered in the lane `read`. Brokers close those of other lanes when idle. */
+  get connections(): number {
+    return (
+      this.#lostConnections + sumBy(this.#links, ([key, link]) => Number(key.startsWith('read ') && link.hasAnswered))
+    )
+  }
+
   /** Returns the connection of this lane to the endpoint, and replaces it first if it is broken. */
   link(endpoint: string, lane: RequestLane): BrokerLink {
     if (this.#closed) throw new KdrError('the Kafka connection is closed', { code: 'closed' })
     const key = `${lane} ${endpoint}`
     const existing = this.#links.get(key)
     if (existing !== undefined && !existing.broken) return existing
+    if (lane === 'read' && existing?.hasAnswered) this.#lostConnections += 1
 
     // A timeout normally destroys a link ('breaks'). A link for configs stays open instead ('lingers'), so that
     // `findPendingConfigsBroker` can see whether the broker still owes its response.

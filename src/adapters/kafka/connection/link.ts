@@ -125,6 +125,10 @@ export class BrokerLink {
     return this.#broken !== null
   }
 
+  get hasAnswered(): boolean {
+    return this.#hasAnswered
+  }
+
   /** Whether the broker still owes the response to a request that has timed out or was aborted. */
   get abandoned(): boolean {
     return this.#abandoned > 0 && !this.broken

@@ -291,7 +291,7 @@ describe('an incremental backup', () => {
   ])('falls back to a full backup if the topic was %s', async (what, reason) => {
     const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     await create()
-    topic.partitions[0] = makeFakePartition(makeBatch(0, 30))
+    topic.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 30))
     if (what === 'recreated') topic.id = 'another'
     else topic.configs = { 'cleanup.policy': 'compact', 'delete.retention.ms': '0' }
     const result = await create()

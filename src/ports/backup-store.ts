@@ -36,6 +36,12 @@ export interface StoreSoftDelete {
   formatUndeleteCommand(since: Instant): string
 }
 
+/** A lifecycle rule that deletes the current objects whose names begin with `prefix`, at an age or from a date on. */
+export type ExpiryRule = { readonly id: string; readonly prefix: string } & (
+  | { readonly days: number }
+  | { readonly date: Instant }
+)
+
 /** Bytes from `start` up to, not including, `end`. */
 export interface ByteRange {
   readonly start: number
@@ -62,6 +68,8 @@ export interface BackupStoreReader {
   /** Like `list`, but in any order and with deleted objects. Omitted: the store keeps none. */
   readonly listVersions?: (prefix: string, signal: AbortSignal) => AsyncIterable<StoredVersion>
   readonly softDelete?: StoreSoftDelete
+  /** Lists the enabled rules. Omitted: kdr cannot read the rules of this kind of store. */
+  readonly listExpiryRules?: (signal: AbortSignal) => Promise<readonly ExpiryRule[]>
   /** Set if the store's versions never tell when they were deleted. */
   readonly lacksDeletionTimes?: true
   /** Describes one object, or returns null if there is none with this name. */

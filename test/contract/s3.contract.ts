@@ -6,7 +6,9 @@ import { openS3Store } from '../../src/adapters/s3/open-s3.ts'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { findBackup } from '../../src/backup/read/catalog.ts'
 import { extendChainLock } from '../../src/backup/write/chain-lock.ts'
+import { known } from '../../src/model/known.ts'
 import { days } from '../../src/units.ts'
+import { findReadinessIssues, makeReadyFacts } from '../helpers/readiness.ts'
 import { writeSampleArchive } from '../helpers/sample-archive.ts'
 import { type FaultProxy, startFaultProxy } from '../lab/fault-proxy.ts'
 import type { S3Server } from '../lab/s3.ts'
@@ -72,6 +74,43 @@ export const describeS3Contract = (name: string, start: () => Promise<S3Server>)
       const now = performance.now.bind(performance)
       vi.spyOn(performance, 'now').mockImplementation(() => now() + minutes * 60_000)
     }
+
+    it('shows kdr readiness the enabled lifecycle rules that expire current archives', async () => {
+      const Bucket = await server.bucket('expiring')
+      const store = open({ bucket: Bucket, prefix: 'kafka/prod' })
+      expect(await store.listExpiryRules?.(signal)).toEqual([])
+
+      const rule = (ID: string, Prefix: string, more: Partial<sdk.LifecycleRule> = {}): sdk.LifecycleRule => ({
+        ID,
+        Status: 'Enabled',
+        Filter: { Prefix },
+        Expiration: { Days: 7 },
+        ...more,
+      })
+      const Rules = [
+        rule('week', 'kafka/'),
+        rule('dated', 'kafka/prod/incr', { Expiration: { Date: new Date('2099-01-01') } }),
+        rule('disabled', '', { Status: 'Disabled' }),
+        rule('neighbour', 'kafka/production/'),
+        rule('leases', 'kafka/prod/.kdr-leases/'),
+        rule('tagged', '', { Filter: { Tag: { Key: 'kind', Value: 'log' } } }),
+        rule('versions', '', {
+          Expiration: { ExpiredObjectDeleteMarker: true },
+          NoncurrentVersionExpiration: { NoncurrentDays: 7 },
+        }),
+      ]
+      await server.client.send(
+        new sdk.PutBucketLifecycleConfigurationCommand({ Bucket, LifecycleConfiguration: { Rules } }),
+      )
+      const expiryRules = known((await store.listExpiryRules?.(signal)) ?? [], 'test')
+      const facts = makeReadyFacts({ backups: known({ last: null, verified: null, expiryRules }, 'test') })
+      expect(findReadinessIssues(facts).get('backup-expiry')).toMatchObject({
+        result: 'FAIL',
+        evidence:
+          'the lifecycle rule week expires archives after 7 days; ' +
+          'the lifecycle rule dated expires archives from 2099-01-01 on, although later backups may still need them',
+      })
+    })
 
     it("blocks an older kdr version while this version holds the store's lock, and respects the older version's lock", async () => {
       const store = open()

@@ -10,6 +10,7 @@ import { isValidObjectName, objectExistsError, type UnfinishedWrites } from '../
 import { openBucketStore } from '../stores/open-bucket.ts'
 import { buildSseParams, getS3Status, isS3Conflict, S3Connection, type S3StoreOptions } from './client.ts'
 import { openLegacyLock } from './legacy-lock.ts'
+import { listS3ExpiryRules } from './lifecycle.ts'
 import { openS3Listing, UPLOAD_MARK_KEY } from './listing.ts'
 import { computeLockEnd, openS3Retention, removeS3Object } from './object-lock.ts'
 
@@ -156,6 +157,7 @@ export const openS3Store = (options: S3StoreOptions): BackupStore => {
     now: () => s3.now(),
     close: () => s3.close(),
     ...openS3Listing(s3),
+    listExpiryRules: (signal) => listS3ExpiryRules(s3, signal),
     ...(options.objectLock && { retention: openS3Retention(s3, options.objectLock) }),
     download: (object, range, signal) => s3.download(object, range, signal),
     create: async (name, Body, mark, signal) => {

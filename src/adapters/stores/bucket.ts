@@ -89,7 +89,8 @@ export interface LegacyLock {
  * A bucket, with object names that are relative to the store's prefix. Its methods retry briefly, and throw the errors
  * of a backup store or the signal's reason.
  */
-export interface Bucket extends Pick<BackupStore, 'retention' | 'softDelete' | 'lacksDeletionTimes' | 'close'> {
+export interface Bucket
+  extends Pick<BackupStore, 'retention' | 'softDelete' | 'lacksDeletionTimes' | 'listExpiryRules' | 'close'> {
   readonly location: BucketLocation
   /** Returns the current time by the server's clock, as its last response showed it. */
   now(): Instant

@@ -28,7 +28,7 @@ export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketO
   const bucket = asOf === undefined ? currentBucket : viewBucketAsOf(currentBucket, asOf)
   const { where } = bucket.location
   const leases = createBucketLeases(bucket)
-  const { retention, removeUnfinished, softDelete, lacksDeletionTimes } = bucket
+  const { retention, removeUnfinished, softDelete, lacksDeletionTimes, listExpiryRules } = bucket
   const { retryOutage, close: endWaits } = openOutageRetries(bucket.location, outage)
   let isKnownToExist = false
 
@@ -105,7 +105,7 @@ export const openBucketStore = (currentBucket: Bucket, { asOf, outage }: BucketO
     ...(asOf === undefined && {
       listVersions: (prefix, signal) => listValid(prefix, listVersions(prefix, signal)),
     }),
-    ...omitUndefined({ softDelete, lacksDeletionTimes }),
+    ...omitUndefined({ softDelete, lacksDeletionTimes, listExpiryRules }),
     head,
     read: async (name, range, signal, into) => {
       const buffer = allocateRangeBuffer(range, into)

@@ -8,6 +8,7 @@ import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidenc
 import type { Known } from '../../model/known.ts'
 import type { NodePrecautions } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
+import type { ExpiryRule } from '../../ports/backup-store.ts'
 import type { BrokerServerInfo, ConfigValues } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 import type { PairFacts } from '../../survey/mirror/pair-state.ts'
@@ -57,6 +58,8 @@ export interface BackupFacts {
    * elsewhere.
    */
   readonly protectedAt?: Instant
+  /** The bucket's rules that delete current objects. Absent for other stores than S3. */
+  readonly expiryRules?: Known<readonly ExpiryRule[]>
   /** The store also has backups with another cluster id. */
   readonly ofOthers?: boolean
   /** The newest verification of one of the cluster's backups, or null if there is none. */

@@ -5,7 +5,7 @@ import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
-import { minutes } from '../../units.ts'
+import { formatInstant, minutes, plural } from '../../units.ts'
 import { explainUnreachable } from '../diagnosis/unreachable.ts'
 import { BACKUP_DRILL_CHECK } from './backup-drill.ts'
 import {
@@ -102,6 +102,32 @@ const checkLastVerification = ({ backups, survey: { takenAt: now }, limits }: Re
   return failReadiness(text, 'verify a backup every week', [verify, install])
 }
 
+const ARCHIVE_NAME_PREFIXES = ['full_backup_', 'incremental_backup_']
+
+const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
+  const rules = backups.known ? backups.value.expiryRules : undefined
+  if (rules === undefined) return null
+  if (!rules.known)
+    return unknownReadiness(
+      rules.why,
+      'grant s3:GetLifecycleConfiguration, or check that no rule expires backups',
+      'low',
+    )
+
+  const harmful = rules.value
+    .filter(({ prefix }) => ARCHIVE_NAME_PREFIXES.some((name) => name.startsWith(prefix) || prefix.startsWith(name)))
+    .map((rule) => {
+      const when =
+        'days' in rule ? `after ${plural(rule.days, 'day')}` : `from ${formatInstant(rule.date).slice(0, 10)} on`
+      return `the lifecycle rule ${rule.id} expires archives ${when}`
+    })
+  if (harmful.length === 0) return passReadiness(toEvidence(1, 'bucket'), 'no lifecycle rule expires current archives')
+  return failReadiness(
+    `${harmful.join('; ')}, although later backups may still need them`,
+    advise`let the bucket expire only noncurrent versions, and delete old backups with ${kdr('backup', 'prune')}`,
+  )
+}
+
 const checkDrills = ({
   drills: all,
   drillsUnseen,
@@ -144,6 +170,7 @@ const READINESS_CHECKS: readonly ReadinessCheck[] = [
   { id: 'backup', title: 'Last backup', severity: 'critical', evaluate: checkLastBackup },
   { id: 'protect', title: 'kdr protect', severity: 'medium', evaluate: checkProtection },
   { id: 'backup-verified', title: 'Last verified backup', severity: 'high', evaluate: checkLastVerification },
+  { id: 'backup-expiry', title: 'Lifecycle rules of the bucket', severity: 'high', evaluate: checkExpiryRules },
   ...RESTORE_READINESS_CHECKS,
   BACKUP_DRILL_CHECK,
   { id: 'drills', title: 'Drills', severity: 'low', evaluate: checkDrills },

@@ -122,7 +122,11 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
       ownNames.has(name) || ownNames.has(findMergedInto(name, listing.backups)?.name ?? '')
     const [lastVerification] = verifications.filter(({ backup }) => isOwn(backup)).sort((a, b) => b.at - a.at)
 
+    const { listExpiryRules } = store
     return {
+      ...(listExpiryRules && {
+        expiryRules: await readOrUnknown(signal, 'backup store', () => listExpiryRules(signal)),
+      }),
       last: last === null ? null : { name: last.name, at: parseInstant(last.date) },
       ...(partial[0] !== undefined && { partial: partial[0].name }),
       ...(last !== null && PROTECT_NAME_PATTERN.test(last.name) && { protectedAt: parseInstant(last.date) }),

@@ -448,3 +448,13 @@ describe('local volumes', () => {
     expect(judge({})).toBeUndefined()
   })
 })
+
+it('only notes that it may not read the lifecycle rules of the bucket', () => {
+  const backups = {
+    ...valueOr(makeReadyFacts().backups, { last: null, verified: null }),
+    expiryRules: unknown('denied', 'test'),
+  }
+  const facts = makeReadyFacts({ backups: asKnown(backups) })
+  expect(findReadinessIssues(facts).get('backup-expiry')).toMatchObject({ result: 'UNKNOWN', severity: 'low' })
+  expect(summarizeReadiness(checkReadiness(facts, []))).toBe('ready')
+})

@@ -1,0 +1,81 @@
+// The manual's script for a second copy of the store, beside a kdr protect that writes, merges and deletes backups.
+import type { ChildProcess } from 'node:child_process'
+import { existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
+import path from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { expect, it } from 'vitest'
+import { findClosedAddress } from '../helpers/closed-address.ts'
+import { installIntoCache } from '../lab/install.ts'
+import { PROJECT_ROOT, readPage } from '../manual/pages.ts'
+import { createUserShell } from '../manual/shell.ts'
+import { startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
+import { newDeadline, waitUntil } from '../real/waiting.ts'
+
+const RCLONE_VERSION = '1.73.3'
+
+const listIncrements = (folder: string) => readdirSync(folder).filter((file) => /^incremental.*\.tar\.gz$/.test(file))
+
+it('keeps a copy that restores every record after the original is emptied', async ({ onTestFinished }) => {
+  const rclone = installIntoCache(`rclone-${RCLONE_VERSION}`, (folder) => [
+    ...['micromamba', 'create', '-qy', '-p', folder, '-c', 'conda-forge'],
+    `rclone=${RCLONE_VERSION}`,
+  ])
+  const [shell, lab] = [createUserShell({}), await startProcessLab('copied', '4')]
+  onTestFinished(() => stopProcessLab(lab).finally(shell.remove))
+  const [store, copy] = [path.join(shell.home, 'store'), path.join(shell.home, 'copy')]
+  mkdirSync(store)
+
+  const [, script = ''] = /## Keep a second copy.*?```sh\n(.*?)```/s.exec(readPage('docs/reference/stores.md')) ?? []
+  expect(script).toContain('rclone copy /var/kafka-backups /mnt/copy')
+  /** The first pass misses the file `missed`, as it does if a merge overtakes it. */
+  const runScript = (missed = 'nothing') =>
+    shell.run(`
+      kdr() { "${process.execPath}" "${PROJECT_ROOT}/bin/kdr.js" "$@"; }
+      missed=${missed}
+      rclone() { local skip=$missed; missed=nothing; "${rclone}/bin/rclone" "$@" --exclude "$skip"; }
+      ${script.replaceAll('/var/kafka-backups', store).replaceAll('/mnt/copy', copy)}`)
+
+  const { kafka } = lab.clients
+  await kafka.createTopics([{ name: 'orders', partitions: 1, replicationFactor: 3, configs: {} }], newDeadline())
+  let [written, isWriting] = [0, true]
+  const writing = (async () => {
+    for (; isWriting; await sleep(2000)) {
+      await kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: Buffer.from('order') }], newDeadline())
+      written += 1
+    }
+  })()
+  let child: ChildProcess | undefined
+  const onLab = ['--cluster', lab.name, '--store']
+  const flags = ['--every', '5s', '--listen', await findClosedAddress(), '--allow', 'delete', '--confirm', store]
+  const protecting = lab.sandbox.kdr(['protect', ...onLab, store, ...flags], {
+    started: (own) => {
+      child = own
+    },
+  })
+
+  try {
+    await waitUntil('four incremental backups', async () => listIncrements(store).length >= 4, 120_000)
+    const missed = listIncrements(store)[1] ?? ''
+    expect(await runScript(missed)).toMatch(/INCOMPLETE.*intact/s)
+    expect(listIncrements(copy)).toContain(missed)
+    expect(readdirSync(copy).filter((file) => file.startsWith('.'))).toEqual([])
+
+    await waitUntil('the deletion of a merged backup', async () => !existsSync(path.join(store, missed)), 420_000)
+    await runScript()
+    expect(listIncrements(copy)).not.toContain(missed)
+  } finally {
+    isWriting = false
+    child?.kill()
+    await Promise.all([writing, protecting])
+  }
+
+  expectExit(await lab.sandbox.kdr(['backup', 'create', '--incremental', ...onLab, store]), 0)
+  await runScript()
+  rmSync(store, { recursive: true })
+  mkdirSync(store)
+  await runScript()
+  const restore = 'backup restore latest all --topic orders --topic-prefix copy. --output json'.split(' ')
+  const { out } = expectExit(await lab.sandbox.kdr([...restore, ...onLab, copy, ...RESTORE_GRANTS]), 0)
+  expect(JSON.parse(out)).toMatchObject({ records: written })
+}, 1_200_000)

@@ -119,9 +119,13 @@ const isAddress = (text: string, from: number, to: number): boolean =>
 const REQUEST_TYPE_PATTERN =
   /\\?"?[=:] ?\\?"?(?:[A-Z][A-Z_]{2,40}|\d{1,5})\\?"?, ?\\?"?(?:(?:requestA|a)piVersion|correlationId)\b/y
 
+/** A quote may be cut or wrapped before the version. The name of the header then shows that it is a request's type. */
+const HEADER_TYPE_PATTERN = /(?<=RequestHeader\(apiKey)=[A-Z][A-Z_]{2,40}(?![^\s,])/y
+
 /** Tells whether the name is that of a request's type, as in `RequestHeader(apiKey=FETCH, apiVersion=17`. */
 const isRequestType = (text: string, from: number, to: number): boolean =>
-  /^(?:requestA|a)piKey$/.test(text.slice(from, to)) && matchAt(REQUEST_TYPE_PATTERN, text, to) !== null
+  /^(?:requestA|a)piKey$/.test(text.slice(from, to)) &&
+  [REQUEST_TYPE_PATTERN, HEADER_TYPE_PATTERN].some((pattern) => matchAt(pattern, text, to) !== null)
 
 /**
  * Returns the key followed by the redaction mark, with the value's quotes. A bare value after a quoted key is JSON, so

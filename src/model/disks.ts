@@ -136,13 +136,15 @@ export interface DataDirListing {
   readonly own: boolean
   /** Why the directory could not be listed. Its state is then unknown. */
   readonly unread?: string
+  /** The `version` in its meta.properties, if that was read. */
+  readonly metaVersion?: string | undefined
 }
 
 /**
  * Says whether a data directory has data, judged by its file names. The files that a server writes when it starts on an
  * empty disk do not count as data. An empty or missing directory proves a loss only if it is a separate disk.
  */
-export interface DataDirStatus {
+export interface DataDirStatus extends Pick<NodeVolume, 'zooKeeperFormat'> {
   readonly state: DataDirState
   /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */
   readonly metadata?: boolean
@@ -211,9 +213,22 @@ const samplePartitionFolders = (names: readonly string[]): readonly string[] => 
   return [...stray.values(), ...live.values()].slice(0, MAX_SAMPLED_FOLDERS)
 }
 
-const computeBrokerDirStatus = (dir: DataDirListing, by: string): DataDirStatus => {
+/** Brokers with ZooKeeper write this version of meta.properties. `kafka-storage format` writes version 1. */
+const ZOOKEEPER_META_VERSION = '0'
+
+const findZooKeeperFormat = (dir: DataDirListing, all: readonly DataDirListing[]) => {
+  if (dir.metaVersion !== ZOOKEEPER_META_VERSION) return {}
+  const mayHaveMetadataLog = all.some(({ names, unread }) => unread !== undefined || names?.includes(METADATA_LOG_DIR))
+  return { zooKeeperFormat: { mayHaveMetadataLog } }
+}
+
+const computeBrokerDirStatus = (dir: DataDirListing, all: readonly DataDirListing[], by: string): DataDirStatus => {
   const partitionFolders = samplePartitionFolders(dir.names ?? [])
-  return { state: classifyBrokerDir(dir, by), ...(partitionFolders.length > 0 ? { partitionFolders } : {}) }
+  return {
+    state: classifyBrokerDir(dir, by),
+    ...(partitionFolders.length > 0 ? { partitionFolders } : {}),
+    ...findZooKeeperFormat(dir, all),
+  }
 }
 
 /** The state of the directory for the controller's log. */
@@ -237,11 +252,14 @@ export const classifyKafkaDirs = (
 ): readonly DataDirStatus[] => {
   const metadataLogDir = dirs.find(({ path }) => path === metadataDir) ?? dirs[0]
   if (!roles.includes('controller') || metadataLogDir === undefined)
-    return dirs.map((dir) => computeBrokerDirStatus(dir, by))
+    return dirs.map((dir) => computeBrokerDirStatus(dir, dirs, by))
   const metadataLogState = classifyControllerDir(metadataLogDir, by)
   const metadata = metadataLogState.known ? { metadata: metadataLogState.value === 'intact' } : {}
   if (roles.includes('broker'))
-    return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === metadataLogDir ? metadata : {}) }))
+    return dirs.map((dir) => ({
+      ...computeBrokerDirStatus(dir, dirs, by),
+      ...(dir === metadataLogDir ? metadata : {}),
+    }))
 
   // A directory that still has its meta.properties is not gone, even if the one with the log is. It counts as blank.
   const otherDirState =
@@ -250,7 +268,7 @@ export const classifyKafkaDirs = (
       : metadataLogState
   return dirs.map((dir) =>
     dir === metadataLogDir
-      ? { state: metadataLogState, ...metadata }
+      ? { state: metadataLogState, ...metadata, ...findZooKeeperFormat(dir, dirs) }
       : { state: dir.names?.includes(META_PROPERTIES) ? otherDirState : classifyUnmarkedDir(dir, META_PROPERTIES, by) },
   )
 }

@@ -14,8 +14,8 @@ interface CauseRow<Signal extends string> {
   readonly onlyIfFatal?: true
   /** A new process works for a while without the repair, so kdr does not ask for the repair before a start. */
   readonly endsWithProcess?: true
-  /** A new image or new settings can cause it, so a rollback may repair it. */
-  readonly mayComeFromRollout?: true
+  /** A new version or new settings can cause it, so kdr first advises undoing the last change. */
+  readonly mayComeFromChange?: true
   /** Name a check only if it measures the very thing that failed. Without one, kdr asks whether it was repaired. */
   readonly check?: RepairCheck
 }
@@ -126,19 +126,17 @@ export const FAILURE_CAUSES = defineCauses([
       /featureLevel=(?:[7-9]|\d\d+)\), but this controller only supports versions/,
     ),
     kind: 'fatal-start-up',
-    advice: "this Kafka is older than the cluster's metadata: undo the downgrade, and delete no data",
+    advice: "undo the downgrade, and delete no data: this Kafka is older than the cluster's metadata",
     onlyIfFatal: true,
-    mayComeFromRollout: true,
+    mayComeFromChange: true,
   },
   {
     signal: 'unsupported-version',
     pattern: /Unable to register broker \d+ because the controller returned error UNSUPPORTED_VERSION/,
     kind: 'fatal-start-up',
-    advice:
-      "this Kafka does not support the cluster's metadata.version: undo its downgrade, " +
-      'or raise that version before its upgrade (kafka-features)',
+    advice: "run a Kafka that supports the cluster's metadata.version, or raise that version first (kafka-features)",
     onlyIfFatal: true,
-    mayComeFromRollout: true,
+    mayComeFromChange: true,
   },
   {
     signal: 'bad-configuration',
@@ -151,7 +149,7 @@ export const FAILURE_CAUSES = defineCauses([
     kind: 'fatal-start-up',
     advice: 'correct the configuration that the log line names',
     onlyIfFatal: true,
-    mayComeFromRollout: true,
+    mayComeFromChange: true,
   },
   {
     signal: 'port-in-use',
@@ -167,7 +165,7 @@ export const FAILURE_CAUSES = defineCauses([
     kind: 'fatal-start-up',
     advice: 'correct the address in the setting listeners, or give the machine that address or name again',
     onlyIfFatal: true,
-    mayComeFromRollout: true,
+    mayComeFromChange: true,
   },
   {
     signal: 'out-of-threads',

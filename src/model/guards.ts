@@ -42,7 +42,11 @@ export const GUARDS = {
     force: 'only while unclean election is off; you type the loss',
   },
   MOVING: { name: 'moving-replicas', refuses: 'moving replicas while another reassignment moves them', force: null },
-  CLUSTER: { name: 'other-cluster', refuses: 'joining nodes to a quorum of another cluster', force: null },
+  CLUSTER: {
+    name: 'other-cluster',
+    refuses: 'joining nodes to a quorum of another cluster; a KRaft controller on the disk of a ZooKeeper broker',
+    force: null,
+  },
   CLAIMS: { name: 'volume-claims', refuses: 'changing a StatefulSet that would delete its volume claims', force: null },
   RUNNING: { name: 'running-broker', refuses: 'deleting or moving files that a running broker uses', force: null },
   'LAST-COPY': {

@@ -78,6 +78,11 @@ export interface NodeExitStatus {
 export const wasKilled = ({ lastExit }: ClusterNode): boolean =>
   lastExit.known && lastExit.value?.signal === 'SIGKILL' && !lastExit.value.oomKilled
 
+export interface ZooKeeperFormat {
+  /** Whether any directory of the node has the folder of a metadata log, or may have it because it is unread. */
+  readonly mayHaveMetadataLog: boolean
+}
+
 export interface NodeVolume {
   readonly name: string
   /** The path at which the node has it. */
@@ -101,6 +106,11 @@ export interface NodeVolume {
    * platform does not say.
    */
   readonly metadata?: boolean
+  /**
+   * Set if a broker of a ZooKeeper cluster has written its meta.properties. A migration to KRaft keeps that file, and
+   * adds a metadata log.
+   */
+  readonly zooKeeperFormat?: ZooKeeperFormat
   /** A sample of the partition folders on it, by topic, those that are set aside first. Omitted if kdr saw none. */
   readonly partitionFolders?: readonly string[]
   /**
@@ -224,6 +234,9 @@ export interface LogSignal {
   readonly root?: string
 }
 
+/** An error in a log, without its time and level. */
+export type LoggedError = Pick<LogSignal, 'line' | 'root'>
+
 export const getFullLine = ({ line, fullLine }: LogSignal): string => fullLine ?? line
 
 /** What the log of a running broker says about one of its replicas, or about its log cleaner. */
@@ -298,6 +311,8 @@ export interface NodeRollout {
   readonly command: Message
   /** The command that lists the revisions, if `command` needs one in place of the word REVISION. */
   readonly history?: string
+  /** The names of the environment variables in which the pod differs from a pod of the earlier revision. */
+  readonly changedVariables?: readonly string[]
 }
 
 /** Tells whether the pod has an outdated template. Kubernetes does not replace an unready pod (kubernetes#67250). */
@@ -351,6 +366,8 @@ export interface ClusterNode {
   readonly machine: Known<string | null>
   /** NotReady, cordoned, deleted … as text; null: the machine has no problem. */
   readonly nodeTrouble: Known<string | null>
+  /** The image of its container. */
+  readonly image?: string | undefined
   readonly repair?: ManualRepair
   readonly rollout?: NodeRollout | undefined
   /** Set if the pod cannot start, and all pods have its revision. The last rollout may or may not be the cause. */
@@ -396,6 +413,8 @@ export interface ClusterNode {
   readonly repeatedErrors?: readonly RepeatedError[]
   /** The error with which the log of a stopped node ends, whether or not a pattern knows it. */
   readonly finalError?: string
+  /** Set if the node's last process has ended before it served: see `findStartErrors`. */
+  readonly startErrors?: readonly LoggedError[]
   /** Set if a broker runs without serving, and has just logged that it has no file descriptors left. */
   readonly isOutOfFiles?: true
   /** Set if a broker runs without serving, and has logged since its start that it does not reach the quorum. */
@@ -496,6 +515,7 @@ export const KAFKA_SETTING_KEYS = [
   'min.insync.replicas',
   'node.id',
   'broker.id',
+  'process.roles',
   // Shows whether the quorum is static or dynamic (KIP-853).
   'controller.quorum.voters',
   'controller.quorum.bootstrap.servers',

@@ -246,6 +246,8 @@ export interface Survey {
   readonly restoreSigns?: RestoreSigns
   /** Why the brokers refuse kdr; null: they accept it. Unknown if none answers. Omitted if it was not asked for. */
   readonly refusal?: Known<string | null>
+  /** The finalized level of `metadata.version`. It is read after a failed start, and omitted if no broker gives it. */
+  readonly metadataVersion?: number
   /** The brokers with a full disk whose files kdr could read. Omitted if it was not asked for, or no disk is full. */
   readonly fullDiskUsage?: readonly FullDiskUsage[]
   readonly throttles: Known<readonly ReplicationThrottle[]>

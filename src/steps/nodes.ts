@@ -9,6 +9,7 @@ import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
+import { zooKeeperDiskGuard } from '../judgement/guards/zookeeper-disk.ts'
 import { type RecordsOnNoDisk, summarizeMissingRecords } from '../judgement/loss/missing-records.ts'
 import { describePause, listHeldNodes } from '../judgement/operator.ts'
 import { isWaitingFor } from '../judgement/survey-views.ts'
@@ -216,7 +217,7 @@ export const buildStartStep = <T extends StartTarget & { readonly operated?: Ope
   act<T>({
     ...spec,
     effect: 'restart',
-    guards: [strandedClaimsGuard<T>(), ...spec.guards],
+    guards: [strandedClaimsGuard<T>(), zooKeeperDiskGuard<T>(), ...spec.guards],
     recheckOnResume: true,
     startsNode: ({ member }) => member,
     losses: ({ missing }) => (missing.length === 0 ? undefined : summarizeMissingRecords(missing)),

@@ -12,9 +12,16 @@ import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../mo
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
-import { findFinalError, findRepeatedErrors, findServingErrors } from './logged-errors.ts'
+import {
+  CAUSE_PATTERN,
+  findFinalError,
+  findFirstErrors,
+  findRepeatedErrors,
+  findRoot,
+  findServingErrors,
+} from './logged-errors.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
-import { HEADER_PATTERN, mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
+import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
 
 type LogSignalKind = LogSignal['kind']
 
@@ -65,8 +72,6 @@ const PROCESS_START_PATTERN =
   /Registered `?kafka:type=kafka\.Log4jController`? MBean|Registered signal handlers for |^===> User$|\bstarting \(kafka\.server\.KafkaServer\)|\bKafkaServer(?::\d+)? +- starting$|Starting quorum peer/
 const INVALID_FETCH_PATTERN = /\[ReplicaFetcher [^\]]*\] (?:Found invalid messages during fetch|Error) for partition /
 const RECOVERY_DONE_PATTERN = /Loaded \d+ logs in \d+ ?ms/
-/** Matches the lines after a fatal line, which name its cause. The root cause is last. */
-const CAUSE_PATTERN = /^(?:Caused by: )?(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error|Throwable|Fault)\b/
 const UNCAUGHT_PREFIX = 'Exception in thread "main" '
 /**
  * How much of a line is matched. A line may have megabytes, and this is enough for a message with two very long paths.
@@ -84,30 +89,14 @@ const toSignal = (kind: LogSignalKind, fullLine: string): LogSignal => {
   return line === fullLine ? { kind, line } : { kind, line, fullLine }
 }
 
+const classifyEvent = (line: string): LogSignalKind | undefined =>
+  EVENT_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0]
+
 const classifyLine = (line: string): LogSignalKind | null => {
   const cause = FAILURE_CAUSES.find(({ pattern }) => pattern.test(line))?.signal
   // A damaged file is one reason why a log directory fails.
   if ((cause === undefined || cause === 'log-dir-failure') && hasDamageSignature(line)) return 'corrupt-data'
-  return cause ?? EVENT_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
-}
-
-/** The JVM gives the reason for these errors in the next line, without a stack trace. */
-const JVM_HEADING_PATTERN = /^Error occurred during initialization of VM|^Error: LinkageError /
-const MAX_TRACE_LINES = 500
-
-/** Finds the innermost exception of the stack trace below this line. The message of an exception may span lines. */
-const findRoot = (lines: readonly string[], index: number): string | undefined => {
-  const [line = '', ...below] = lines.slice(index, index + MAX_TRACE_LINES)
-  if (JVM_HEADING_PATTERN.test(line)) return below[0]?.trim() || undefined
-
-  let root: string | undefined
-  for (const [at, next] of below.entries()) {
-    const text = shortenLogLine(next.replaceAll('\0', ''))
-    const isException = CAUSE_PATTERN.test(text)
-    if (text.startsWith('Caused by: ') || (isException && at === 0 && !CAUSE_PATTERN.test(line))) root = text
-    else if (isException || HEADER_PATTERN.test(text)) break
-  }
-  return root
+  return cause ?? classifyEvent(line) ?? null
 }
 
 /**
@@ -280,9 +269,38 @@ const findLoadEnd = (lines: readonly string[], now: Instant): Instant | undefine
   return listLogTimes(lines.slice(since + 1), RECOVERY_DONE_PATTERN, now).at(-1)
 }
 
+/** ZooKeeper and the Schema Registry log these lines once they serve. */
+const SERVING_PATTERN =
+  /Peer state changed: \w+ - broadcast|Using checkIntervalMs=|Server started, listening for requests/
+/** These lines show that a start has failed, even if its beginning is no longer among the lines. */
+const FAILED_START_PATTERN = /Fatal error during \S+ startup|Exiting Kafka due to|Error starting the schema registry/
+
+const hasLine = (lines: readonly string[], pattern: RegExp): boolean => lines.some((line) => pattern.test(line))
+
+/**
+ * Returns the first errors of a process that has ended during its start, or undefined if it may have served. Errors
+ * after the first fatal line come from the shutdown, and do not count.
+ */
+export const findStartErrors = (all: readonly string[]): ClusterNode['startErrors'] => {
+  const beginning = all.findLastIndex((line) => PROCESS_START_PATTERN.test(line))
+  const lines = all.slice(beginning + 1).map((line) => shortenLogLine(line.replaceAll('\0', ''), MAX_MATCHED_CHARS))
+  if (hasLine(lines, STARTED_PATTERN) || hasLine(lines, SERVING_PATTERN)) return undefined
+  const isShortAndFailed = all.length < STOPPED_TAIL_LINES && findFinalError(lines) !== undefined
+  if (beginning < 0 && !isShortAndFailed && !hasLine(lines, FAILED_START_PATTERN)) return undefined
+
+  const isShutdown = (line: string) => ['fatal', 'controlled-shutdown'].includes(classifyEvent(line) ?? '')
+  return findFirstErrors(lines, isShutdown).map(({ line, root }) => ({
+    line: toQuote(line),
+    ...(root !== undefined && { root: toQuote(root) }),
+  }))
+}
+
 /** Finds what the log of a node that does not serve shows beside its signals. */
 const findLoggedErrors = (lines: readonly string[], node: ClusterNode, now: Instant): Partial<ClusterNode> => ({
   ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, now)),
+  // A node in a crash loop may run again, while the lines are those of its failed start.
+  ...((isNodeDown(node) || hasLine(lines, FAILED_START_PATTERN)) &&
+    omitUndefined({ startErrors: findStartErrors(lines) })),
   ...(isOutOfFiles(lines, node, now) && { isOutOfFiles: true }),
   ...(!isNodeDown(node) && hasLostQuorum(lines) && { hasLostQuorum: true }),
   ...(!isNodeDown(node) && omitUndefined({ logsLoadedAt: findLoadEnd(lines, now) })),
@@ -296,6 +314,7 @@ const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
     servingErrors: _d,
     finalError: _e,
     logsLoadedAt: _f,
+    startErrors: _g,
     ...rest
   } = node
   return rest
@@ -308,12 +327,14 @@ const RUNNING_TAIL_LINES = 200
  * partition, and the log no longer changes.
  */
 const STOPPED_TAIL_LINES = 5000
+/** How many lines are searched for the beginning of a failed start. A refused login fills 8,000 lines a minute. */
+const FAILED_START_TAIL_LINES = 50_000
 
 /** How many lines are searched for a serving broker. It logs only once that it has stopped fetching a partition. */
 const SERVING_TAIL_LINES = 3000
 
-const isExitedVoter = (node: ClusterNode): boolean =>
-  node.roles.some((role) => role === 'controller' || role === 'zookeeper') && isNodeDown(node)
+const isExitedServer = (node: ClusterNode): boolean =>
+  node.roles.some((role) => ['controller', 'zookeeper', 'schema-registry'].includes(role)) && isNodeDown(node)
 
 /**
  * Returns the nodes with the signals from their logs. The log of a broker that is certainly up is read only if the
@@ -343,17 +364,19 @@ export const readLogSignals = async (
     const withKeptSignals = wants('signals', 'all-signals')
       ? node
       : { ...node, signals: findPrevious(node)?.signals ?? node.signals }
-    // Only the logs of brokers, of voters that are down, and of pods that cannot start in a rollout are read.
-    if (!node.roles.includes('broker') && !isExitedVoter(node) && node.rollout === undefined) return withKeptSignals
+    // Only the logs of brokers, of other servers that are down, and of pods that cannot start in a rollout are read.
+    if (!node.roles.includes('broker') && !isExitedServer(node) && node.rollout === undefined) return withKeptSignals
 
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) {
-        const { isOutOfFiles, hasLostQuorum, finalError, logsLoadedAt } = findPrevious(node) ?? {}
-        return { ...withKeptSignals, ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, logsLoadedAt }) }
+        const { isOutOfFiles, hasLostQuorum, finalError, startErrors, logsLoadedAt } = findPrevious(node) ?? {}
+        return {
+          ...withKeptSignals,
+          ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, startErrors, logsLoadedAt }),
+        }
       }
-      const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
-      const lines = await readNodeLog(context, node, tail)
+      const lines = await readLastStart(context, node)
       const errors = lines.known && findLoggedErrors(lines.value, node, context.clock.now())
       return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors }
     }
@@ -401,6 +424,16 @@ const readServingLogs = (context: SurveyContext, { name }: ClusterNode) => {
       context.wants('all-signals') ? ((await platform.cleanerLog?.(name, tail, signal)) ?? []) : [],
     ),
   ])
+}
+
+/** Reads the end of a node's log, and further back if that shows a failed start without its beginning. */
+const readLastStart = async (context: SurveyContext, node: ClusterNode): Promise<Known<readonly string[]>> => {
+  const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
+  const end = await readNodeLog(context, node, tail)
+  if (!end.known || end.value.length < tail) return end
+  if (hasLine(end.value, PROCESS_START_PATTERN) || !hasLine(end.value, FAILED_START_PATTERN)) return end
+  const whole = await readNodeLog(context, node, FAILED_START_TAIL_LINES)
+  return whole.known ? whole : end
 }
 
 /**

@@ -1,9 +1,9 @@
 // Finds errors in a log for which kdr has no specific pattern, so that it can at least quote them. These are the errors
-// that a running broker repeats, and the one at the end of a dead node's log. Secrets have already been removed from
-// the lines.
-import { groupBy, omitUndefined } from '../collections.ts'
+// that a running broker repeats, the first ones of a failed start, and the one at the end of a dead node's log. Secrets
+// have already been removed from the lines.
+import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
-import type { ClusterNode, RepeatedError } from '../model/node.ts'
+import type { ClusterNode, LoggedError, RepeatedError } from '../model/node.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
 
 const MIN_REPEATS = 2
@@ -21,8 +21,11 @@ const CLUSTER_COMPONENT_PATTERN =
 const ZOOKEEPER_CLIENT_PATTERN = /\(org\.apache\.zookeeper\.|^Unable to resolve address/
 /** These parts log some failures as INFO, such as a registration that the controller refuses. */
 const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
-/** Producers cause this error on every write while replicas are missing. It would hide the reason why they are. */
-const CONSEQUENCE_PATTERN = /^NotEnoughReplicas/
+/**
+ * Errors that only follow from another failure, and would hide it. Producers cause the first while replicas are missing.
+ * Every election of a controller causes the second, and the sender then asks the new controller.
+ */
+const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException)/
 /** Kafka repeats its warnings about deprecated or unused settings at every start. They explain no failure. */
 const SETTINGS_LOGGER_PATTERN = / \([\w$.]+Config\)(?: \[[^\]]*\])?$/
 /** `[ReplicaFetcher …] ` before a message, and the logger and the thread after it. */
@@ -61,12 +64,15 @@ const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
       if (current !== null) entries.push(current)
     } else if (current !== null && !/^\s/.test(line)) current.exception = findException(line) ?? current.exception
   }
-  return entries.filter(({ exception }) => !CONSEQUENCE_PATTERN.test(exception ?? ''))
+  return entries.filter(({ message, exception }) => !CONSEQUENCE_PATTERN.test(exception ?? message))
 }
+
+const stripLogger = (message: string): string =>
+  message.replace(COMPONENT_PATTERN, '').replace(LOGGER_PATTERN, '').trim()
 
 /** Shortens a message to its words. A long one usually has a whole request in parentheses, which is left out. */
 const summarizeMessage = (message: string): string => {
-  const text = message.replace(COMPONENT_PATTERN, '').replace(LOGGER_PATTERN, '').trim()
+  const text = stripLogger(message)
   if (text.length <= MAX_QUOTED_CHARS) return text
 
   const beforeRequest = text.split(/ \((?=\w+=)/, 1)[0] ?? text
@@ -141,6 +147,62 @@ export const findServingErrors = (
   const ongoing = new Set(listSevere(lines.newest).map(toErrorKey))
   const current = listSevere(lines.recent).filter((entry) => !isBetweenNodes(entry) || ongoing.has(toErrorKey(entry)))
   return { repeated: listRepeated(current).map(({ text }) => text), last, ...omitUndefined({ fetcher }) }
+}
+
+/** Matches the lines after a fatal line, which name its cause. The root cause is last. */
+export const CAUSE_PATTERN = /^(?:Caused by: )?(?:[a-z][\w$]*\.)+[A-Z][\w$]*(?:Exception|Error|Throwable|Fault)\b/
+/** The JVM gives the reason for these errors in the next line, without a stack trace. */
+const JVM_HEADING_PATTERN = /^Error occurred during initialization of VM|^Error: LinkageError /
+const MAX_TRACE_LINES = 500
+
+/** Finds the innermost exception of the stack trace below this line. The message of an exception may span lines. */
+export const findRoot = (lines: readonly string[], index: number): string | undefined => {
+  const [line = '', ...below] = lines.slice(index, index + MAX_TRACE_LINES)
+  if (JVM_HEADING_PATTERN.test(line)) return below[0]?.trim() || undefined
+
+  let root: string | undefined
+  for (const [at, next] of below.entries()) {
+    const text = shortenLogLine(next.replaceAll('\0', ''))
+    const isException = CAUSE_PATTERN.test(text)
+    if (text.startsWith('Caused by: ') || (isException && at === 0 && !CAUSE_PATTERN.test(line))) root = text
+    else if (isException || HEADER_PATTERN.test(text)) break
+  }
+  return root
+}
+
+/** Finds the root exception of an error. Kafka may log only its message at first, and the stack trace further down. */
+const findRootOfError = (lines: readonly string[], index: number): string | undefined => {
+  const [error = '', ...below] = lines.slice(index, index + MAX_TRACE_LINES)
+  const trace = below.findIndex((line) => CAUSE_PATTERN.test(line) && error.includes(line.replace(/^[\w.$]+: /, ': ')))
+  return findRoot(lines, index) ?? (trace < 0 ? undefined : findRoot(below, trace))
+}
+
+/**
+ * Errors of starts that succeed as well: those of Log4j about itself, of a ZooKeeper server that is alone, and of a
+ * controller whose peers do not answer yet.
+ */
+const ROUTINE_ERROR_PATTERN =
+  /^log4j:|\bmain ERROR |ERROR Status(?:Logger|Console)|only one server specified|Unexpected error (?:NETWORK_EXCEPTION|UNKNOWN_SERVER_ERROR) in |channel manager timed out/
+
+/**
+ * Finds the first error up to the line that `isLast`, and the first one that is repeated. The second matters if a plugin
+ * logs a harmless error at every start: a true cause either ends the process at once, or recurs with each retry.
+ */
+export const findFirstErrors = (
+  lines: readonly string[],
+  isLast: (line: string) => boolean,
+): readonly LoggedError[] => {
+  const last = lines.findIndex(isLast)
+  const errors = lines.slice(0, last < 0 ? undefined : last + 1).flatMap((line, index) => {
+    const entry = TRACE_PATTERN.test(line) ? null : parseErrorEntry(line.replace(COLOUR_PATTERN, ''))
+    if (!entry?.isSevere || ROUTINE_ERROR_PATTERN.test(line)) return []
+    return CONSEQUENCE_PATTERN.test(findRoot(lines, index) ?? line) ? [] : [{ ...entry, index }]
+  })
+  const repeated = [...groupBy(errors, toErrorKey).values()].find(({ length }) => length >= MIN_REPEATS)
+  return unique(compact([errors[0], repeated?.[0]])).map(({ message, index }) => ({
+    line: stripLogger(message),
+    ...omitUndefined({ root: findRootOfError(lines, index) }),
+  }))
 }
 
 /** How many of the last lines can say why a process ended. */

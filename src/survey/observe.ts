@@ -23,6 +23,7 @@ import { findFlappingBrokers } from './flapping.ts'
 import { readFullDiskUsage } from './full-disks.ts'
 import { checkControllersLead } from './leaderless-controllers.ts'
 import { readLogSignals } from './log-signals.ts'
+import { readMetadataVersion } from './metadata-version.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
 import { readRefusal } from './refusal.ts'
 import {
@@ -276,6 +277,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,
       ...disagreements,
+      ...(await readMetadataVersion(context, { members: nodes, brokers, coordination })),
       ...(await denied),
       ...(await restoreSigns),
       ...(await refusal),

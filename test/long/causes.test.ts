@@ -184,7 +184,7 @@ describe('the diagnosis of a broker whose version or configuration was changed',
   })
 
   it.each([
-    ['a bad setting', 'log.retention.hours=7d', 'fatal-start-up', /Invalid value 7d .*; correct the configuration/],
+    ['a bad setting', 'log.retention.hours=7d', 'fatal-start-up', /Invalid value 7d .*; undo the last change/],
     ['a lack of memory', 'log.cleaner.dedupe.buffer.size=2000000000', 'oom', /OutOfMemoryError.*; raise the memory/],
   ])('names %s as the reason why the broker exits at start-up', async (_, setting, kind, cause) => {
     const broker = getBroker(3)

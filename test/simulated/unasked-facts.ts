@@ -26,6 +26,7 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   pair: null,
   projectedCopies: null,
   projectedLosses: null,
+  metadataVersion: null,
   unfinishedChecks: null,
 }
 

@@ -307,6 +307,7 @@ const readContainerNode = async (
     restartPolicy: toRestartBehavior(container.inspected.HostConfig.RestartPolicy?.Name),
     addresses: listServiceAddresses(snapshot, container),
     volumes,
+    image: container.inspected.Config.Image,
     configured: getConfiguredSettings(container),
     ...(connect === null ? {} : { zookeeperConnect: connect }),
     ...(staleDns === 0 ? {} : { addressTaken: staleDns }),

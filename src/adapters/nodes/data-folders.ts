@@ -143,7 +143,7 @@ const readKafkaFolder = async (
     state: unknown('not judged yet', by),
     clusterId: parseMetaClusterId(meta, by),
     id: meta === null ? null : parseId(readProperty(meta, 'node.id') ?? readProperty(meta, 'broker.id')),
-    dir: { path, names, own },
+    dir: { path, names, own, metaVersion: readProperty(meta ?? '', 'version') ?? undefined },
   }
 }
 

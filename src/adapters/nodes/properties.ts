@@ -61,7 +61,6 @@ export const formatServerList = (properties: Properties): string | undefined =>
 /** The Kafka settings that kdr keeps. All others are dropped, because they may have passwords. */
 const KAFKA_NODE_KEYS = [
   ...KAFKA_SETTING_KEYS,
-  'process.roles',
   'zookeeper.connect',
   'log.dirs',
   'log.dir',

@@ -79,7 +79,8 @@ export const readKafkaDir = async (path: string, folders: DiskFolders): Promise<
     const names = await readdir(path)
     // If kdr may not list the folder of the metadata log, it assumes that a log is there.
     const logFiles = names.includes(METADATA_LOG_DIR) ? await readdir(join(path, METADATA_LOG_DIR)).catch(() => []) : []
-    return { path, names: omitFormattedLog(names, logFiles), own: isDisk || (await isMountRoot(path)) }
+    const metaVersion = parseServerProperties(await readOrEmpty(join(path, 'meta.properties'))).get('version')
+    return { path, names: omitFormattedLog(names, logFiles), own: isDisk || (await isMountRoot(path)), metaVersion }
   } catch (error) {
     return hasCode(error, 'ENOENT')
       ? { path, names: null, own: isDisk }

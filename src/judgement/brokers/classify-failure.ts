@@ -8,14 +8,18 @@ import { MEMORY_ADVICE, OPEN_FILES_ADVICE } from '../../model/failure-causes.ts'
 import { isKnownAs, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, type ManualRepair } from '../../model/node.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from '../starts/last-change.ts'
 import { findMachineObstacle } from '../starts/obstacles.ts'
 import { adviseOnUnreachedQuorum } from '../starts/quorum-address.ts'
+import { findKraftObstacle, isKraftOnZooKeeper } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor } from '../survey-views.ts'
 import {
+  addStartErrors,
+  findExitCause,
   findLoggedCause,
-  findUnrecognisedError,
   hasExitedWithError,
   listSignalsSinceStart,
+  NO_QUORUM_PATTERN,
   quoteFatalError,
 } from './exit-cause.ts'
 import {
@@ -35,7 +39,7 @@ import {
   getLogSource,
   toObstacleFailure,
 } from './failure-rules.ts'
-import { describeOldRevision, findBadRollout, NO_QUORUM_PATTERN } from './rollouts.ts'
+import { describeOldRevision, findBadRollout } from './rollouts.ts'
 import {
   describeRepeatedError,
   findConnectionFailure,
@@ -274,18 +278,23 @@ const classifyRunning: FailureRule = (facts) => {
 }
 
 /** Classifies a broker that has exited because it did not reach the quorum. */
-const classifyByUnreachedQuorum = (facts: FailureFacts, line: string): BrokerFailure => {
+const classifyByUnreachedQuorum = (facts: FailureFacts, lastWords: string): BrokerFailure => {
   const { survey, node } = facts
+  const line = addStartErrors(node, lastWords)
   const build = (restart: BrokerFailure['restart'], instead: Message) =>
     buildFailure('fatal-start-up', restart, line, instead, getLogSource(facts))
+  if (isRefusedLogin(line) || isExpiredCertificate(line) || isKraftOnZooKeeper(survey, node))
+    return {
+      ...build(hasQuorum(survey) ? 'yes' : 'no', adviseOnFailedStart(survey, node)),
+      mayRecur: true,
+      confirm: true,
+    }
   if (isQuorumLost(survey)) return build('no', 'bring the metadata quorum back first')
   if (!hasQuorum(survey))
     return build('no', advise`kdr sees no quorum either: read the logs of its nodes, and run ${kdr('doctor')}`)
   const { cure, isOutdated } = adviseOnUnreachedQuorum(survey, node)
   return { ...build('yes', cure), mayRecur: true, ...(isOutdated && { confirm: true }) }
 }
-
-const FATAL_ERROR_ADVICE = 'repair the cause of that error: otherwise the broker dies at every start'
 
 /** Classifies a broker that has exited with a fatal error whose cause kdr does not know. */
 const classifyByFatalError: FailureRule = (facts) => {
@@ -298,7 +307,7 @@ const classifyByFatalError: FailureRule = (facts) => {
   if (error === undefined) return null
   return facts.everStarted
     ? buildFailure('exited', 'yes', error, 'read the log lines before it: it may happen again', source)
-    : classifyCause(facts, { kind: 'fatal-start-up', advice: FATAL_ERROR_ADVICE }, error)
+    : classifyCause(facts, { kind: 'fatal-start-up', advice: adviseOnFailedStart(facts.survey, facts.node) }, error)
 }
 
 /** An unread log may name a cause that needs a repair, so kdr asks for that repair as if it had read one. */
@@ -315,11 +324,27 @@ const classifyByExit: FailureRule = (facts) => {
   // Without an exit status the log decides, and without both the last case refuses the start.
   const exit = valueOrSafeChoice(node.lastExit, null)
   if (exit?.signal === 'SIGKILL' || exit?.code === 137)
-    return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
+    return buildFailure(
+      'killed',
+      'yes',
+      addStartErrors(node, `${node.name} was killed (SIGKILL)`),
+      null,
+      node.lastExit.by,
+    )
   if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
-    return buildFailure('exited', 'yes', `${node.name} was asked to stop and did so`, null, getLogSource(facts))
+    return buildFailure(
+      'exited',
+      'yes',
+      addStartErrors(node, `${node.name} was asked to stop and did so`),
+      null,
+      getLogSource(facts),
+    )
 
-  const error = findUnrecognisedError(node)
+  const error = findExitCause(node)
+  if (error !== undefined && node.startErrors !== undefined) {
+    const advice = adviseOnFailedStart(facts.survey, node)
+    return { ...buildFailure('exited', 'yes', error, advice, getLogSource(facts)), mayRecur: true }
+  }
   if (error !== undefined)
     return buildFailure(
       'exited',
@@ -380,8 +405,11 @@ const skipWhileStarting =
     return running?.restart === 'wait' ? running : found
   }
 
+const classifyByZooKeeperDisk: FailureRule = ({ survey, node }) => toObstacleFailure(findKraftObstacle(survey, node))
+
 /** The rules, in order of precedence. Rules that look at the current state come before those that read an old log. */
 const FAILURE_RULES: readonly FailureRule[] = [
+  classifyByZooKeeperDisk,
   classifyByRepair,
   classifyByWaitingReason,
   classifyPending,
@@ -461,6 +489,7 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   }
   if (status.status === 'up') {
     const serving =
+      classifyByZooKeeperDisk(facts) ??
       classifyServingBroker(facts) ??
       classifyBySessionLosses(facts) ??
       buildFailure('healthy', 'yes', status.because, null, node.state.by)

@@ -1,7 +1,10 @@
-// Finds the cause of a failure in the log of a broker, controller or ZooKeeper server, and the words to quote for it.
+// Finds the cause of a failure in the log of a node of any role, and the words to quote for it.
 import { FAILURE_CAUSES, type FailureCause } from '../../model/failure-causes.ts'
-import { type ClusterNode, isNodeDown, type LogSignal } from '../../model/node.ts'
+import { type ClusterNode, isNodeDown, type LoggedError, type LogSignal } from '../../model/node.ts'
 import { hasDied } from '../survey-views.ts'
+
+/** Matches the log of a broker that could not reach the metadata quorum. It can start once the quorum is back. */
+export const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
 
 /** Drops the signals up to the last completed start. Those errors did not stop the node. */
 export const listSignalsSinceStart = (signals: readonly LogSignal[]): readonly LogSignal[] =>
@@ -9,9 +12,11 @@ export const listSignalsSinceStart = (signals: readonly LogSignal[]): readonly L
 
 const stripCausedBy = (line: string): string => line.replace(/^Caused by: /, '')
 
+const getExceptionMessage = (line: string): string => stripCausedBy(line).replace(/^[\w.$]+: /, '')
+
 /** Quotes a line with the root of its stack trace, unless the line already has the root's message. */
-const quoteWithRoot = ({ line, root = line }: LogSignal): string =>
-  line.includes(stripCausedBy(root).replace(/^[\w.$]+: /, ''))
+const quoteWithRoot = ({ line, root = line }: LoggedError): string =>
+  line.includes(getExceptionMessage(root))
     ? stripCausedBy(line)
     : `${stripCausedBy(line)}, caused by ${stripCausedBy(root)}`
 
@@ -30,7 +35,7 @@ export const findLoggedCause = (signals: readonly LogSignal[], died = hasDied(si
 
 /** Matches the fatal lines that only say that the process gives up. */
 const GIVING_UP_PATTERN =
-  /Exiting Kafka due to|Fatal error during|Received a fatal error while|CancellationException|exiting abnormally|initialization of VM|Could not create the Java|A JNI error/
+  /Exiting Kafka due to|Fatal error during|Received a fatal error while|CancellationException|exiting abnormally|initialization of VM|Could not create the Java|A JNI error|fatal fault: caught exception|Exiting JVM/
 
 /** Quotes the innermost exception of the first fatal error. Later ones come from the shutdown that it has begun. */
 export const quoteFatalError = (signals: readonly LogSignal[]): string | undefined => {
@@ -58,8 +63,31 @@ export const hasExitedWithError = (node: ClusterNode): boolean => {
 export const findUnrecognisedError = (node: ClusterNode): string | undefined =>
   hasExitedWithError(node) ? node.finalError : undefined
 
-/** Returns the log line that says why the node has exited. Undefined if the log has none, or was not read. */
-export const findExitCause = (node: ClusterNode): string | undefined => {
+const COMPARED_CHARS = 200
+
+/** Quotes the parts of an error that `quoted` lacks, or returns null if it adds nothing. */
+const quoteNewParts = ({ line, root }: LoggedError, quoted: string): string | null => {
+  // Quotes of one long line may be cut at different places.
+  const isNew = (text: string) =>
+    !GIVING_UP_PATTERN.test(text) && !quoted.includes(getExceptionMessage(text).slice(0, COMPARED_CHARS))
+  if (root === undefined || !isNew(root)) return isNew(line) ? line : null
+  return isNew(line) ? quoteWithRoot({ line, root }) : stripCausedBy(root)
+}
+
+/** Adds the first errors of a failed start to `cause`. The last words of a process often name only a consequence. */
+export const addStartErrors = ({ startErrors = [] }: ClusterNode, cause: string): string =>
+  startErrors.reduce((quoted, error, at) => {
+    const text = quoteNewParts(error, quoted)
+    return text === null ? quoted : `${quoted}; ${at === 0 ? 'its first error' : 'it then repeated'}: ${text}`
+  }, cause)
+
+/** Whether the node has exited because it did not reach the quorum, and has logged no reason for that. */
+export const hasOnlyMissedQuorum = (node: ClusterNode): boolean => {
+  const line = findLastWords(node) ?? ''
+  return NO_QUORUM_PATTERN.test(line) && addStartErrors(node, line) === line
+}
+
+const findLastWords = (node: ClusterNode): string | undefined => {
   if (!node.signals.known) return undefined
   const signals = listSignalsSinceStart(node.signals.value)
   if (hasDied(signals)) return pickCauseSignal(signals)?.line
@@ -67,4 +95,10 @@ export const findExitCause = (node: ClusterNode): string | undefined => {
   const logged = findLoggedCause(signals)
   const lacksMemory = logged?.cause.kind === 'oom' || logged?.cause.kind === 'memory-maps'
   return lacksMemory ? logged?.line : findUnrecognisedError(node)
+}
+
+/** Quotes from its log why the node has exited. Undefined if the log has no error, or was not read. */
+export const findExitCause = (node: ClusterNode): string | undefined => {
+  const cause = findLastWords(node) ?? node.startErrors?.map(quoteWithRoot)[0]
+  return cause === undefined ? undefined : addStartErrors(node, cause)
 }

@@ -10,9 +10,10 @@ import type { ClusterNode, LogSignal, NodeVolume } from '../../model/node.ts'
 import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
+import { adviseOnFailedStart } from '../starts/last-change.ts'
 import { adviseOnFullDisk, findDiskObstacle, type StartObstacle } from '../starts/obstacles.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
-import { findLoggedCause } from './exit-cause.ts'
+import { addStartErrors, findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
 export type BrokerFailureKind =
@@ -382,10 +383,11 @@ type RepairableCause = Pick<FailureCause, 'check' | 'endsWithProcess'> & {
 export const classifyCause = (
   facts: FailureFacts,
   { kind, advice: instead, check, endsWithProcess }: RepairableCause,
-  line: string,
+  causeLine: string,
 ): BrokerFailure => {
+  const line = addStartErrors(facts.node, causeLine)
   if (endsWithProcess) return buildFailure(kind, 'yes', line, instead, getLogSource(facts))
-  const { repaired, detail: text } = check === undefined ? REPAIR_UNKNOWN : REPAIR_CHECKS[check](facts, line)
+  const { repaired, detail: text } = check === undefined ? REPAIR_UNKNOWN : REPAIR_CHECKS[check](facts, causeLine)
   if (repaired === true) return buildFailure(kind, 'yes', line, text ?? null, getLogSource(facts))
   if (repaired === false)
     return buildFailure(
@@ -420,5 +422,6 @@ export const classifyByLog: FailureRule = (facts) => {
   const explainsDamage = logged?.cause.kind === 'disk-full' || logged?.cause.kind === 'memory-maps'
   const damaged = explainsDamage ? null : classifyByDamagedFile(facts, facts.signals.value)
   if (damaged !== null || logged === undefined || logged.cause.kind === 'oom') return damaged
-  return classifyCause(facts, logged.cause, logged.line)
+  const advice = adviseOnFailedStart(facts.survey, facts.node, logged.cause)
+  return classifyCause(facts, { ...logged.cause, advice }, logged.line)
 }

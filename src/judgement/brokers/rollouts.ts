@@ -7,18 +7,26 @@ import { valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, getFullLine, hasOldRevision, isNodeDown, type NodeRollout } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { joinTruncatedNames } from '../findings.ts'
+import {
+  addNotes,
+  describeDowngradeLimit,
+  isExpiredCertificate,
+  isRefusedLogin,
+  listVisibleChanges,
+} from '../starts/last-change.ts'
+import { adviseEarlierVersion, isKraftOnZooKeeper } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
-import { pickCauseSignal } from './exit-cause.ts'
+import { addStartErrors, findExitCause, NO_QUORUM_PATTERN, pickCauseSignal } from './exit-cause.ts'
 import { hasQuorum, isBrokerUp } from './status.ts'
 
-/** Matches the log of a broker that could not reach the metadata quorum. It can start once the quorum is back. */
-export const NO_QUORUM_PATTERN = /ZooKeeperClientTimeoutException|unable to register with the controller quorum/
-
 /** Returns the log line with the cause of a failed start, or undefined if no start has failed. */
-const findFatalLine = ({ signals }: ClusterNode): string | undefined => {
+const findFatalLine = (node: ClusterNode): string | undefined => {
   // An unread log blames no rollout.
-  const all = valueOrSafeChoice(signals, [])
-  return all.some(({ kind }) => kind === 'started') ? undefined : pickCauseSignal(all)?.line
+  const all = valueOrSafeChoice(node.signals, [])
+  if (all.some(({ kind }) => kind === 'started')) return undefined
+  const line = pickCauseSignal(all)?.line
+  if (line !== undefined) return addStartErrors(node, line)
+  return node.startErrors === undefined ? undefined : findExitCause(node)
 }
 
 /**
@@ -31,10 +39,11 @@ const findRolloutError = (now: Survey, node: ClusterNode, rollout = node.rollout
   // An init container may only be waiting for the quorum.
   if (obstacle !== null) return obstacle.isInit && !hasQuorum(now) ? null : obstacle.message
   const signals = valueOrSafeChoice(node.signals, [])
-  const hasRolloutCause = signals.some(({ kind }) => findFailureCause(kind)?.mayComeFromRollout)
+  const line = findFatalLine(node)
+  if (line === undefined || isExpiredCertificate(line)) return null
+  const hasRolloutCause = isRefusedLogin(line) || signals.some(({ kind }) => findFailureCause(kind)?.mayComeFromChange)
   const hasNoOtherCause = signals.every((each) => each.kind === 'fatal' && !NO_QUORUM_PATTERN.test(getFullLine(each)))
-  if (!hasRolloutCause && !(hasNoOtherCause && hasQuorum(now))) return null
-  return findFatalLine(node) ?? null
+  return hasRolloutCause || (hasNoOtherCause && hasQuorum(now)) ? line : null
 }
 
 const describeRollback = (rollout: NodeRollout | undefined): Message | undefined =>
@@ -42,16 +51,24 @@ const describeRollback = (rollout: NodeRollout | undefined): Message | undefined
     ? rollout?.command
     : advise`find the last revision that worked: ${shellLine(rollout.history)}; then put its number into: ${rollout.command}`
 
+/** Adds to the advice to roll back what has changed, and which versions of Kafka the node may get. */
+const qualifyRollback = (now: Survey, node: ClusterNode, advice: string): string =>
+  addNotes(advice, [
+    ...listVisibleChanges(now, node),
+    isKraftOnZooKeeper(now, node) ? adviseEarlierVersion(node) : describeDowngradeLimit(now, node),
+  ])
+
 /** Describes the rollout that has broken some of these nodes, and how to roll it back. Null if it has broken none. */
 export const findBadRollout = (now: Survey, nodes = valueForDisplay(now.members, [])) => {
   const broken = nodes.filter((node) => findRolloutError(now, node) !== null)
   const [first] = broken
   if (first === undefined) return null
   const statefulSet = valueForDisplay(first.workload, null)?.name
+  const rollBack = qualifyRollback(now, first, 'roll back now, because every new pod fails in the same way')
   return {
     because: `a rollout of StatefulSet ${statefulSet} has broken ${joinTruncatedNames(broken)}`,
     line: findRolloutError(now, first) ?? '',
-    instead: advise`correct that or roll back now, because every new pod fails in the same way: ${describeRollback(first.rollout)}`,
+    instead: advise`${rollBack}: ${describeRollback(first.rollout)}`,
   }
 }
 
@@ -65,7 +82,7 @@ export const adviseLateRollback = (now: Survey): Message | null => {
   )
   return broken === undefined
     ? null
-    : advise`if this began with the last rollout: ${describeRollback(broken.finishedRollout)}`
+    : advise`${qualifyRollback(now, broken, 'roll back')} if this began with the last rollout: ${describeRollback(broken.finishedRollout)}`
 }
 
 /**

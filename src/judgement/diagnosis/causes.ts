@@ -4,19 +4,19 @@
 import { compact, groupBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
-import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
+import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../../model/node.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
-import { findExitCause, findLoggedCause, listSignalsSinceStart } from '../brokers/exit-cause.ts'
+import { findExitCause, hasOnlyMissedQuorum, NO_QUORUM_PATTERN } from '../brokers/exit-cause.ts'
 import type { BrokerFailure, BrokerFailureKind } from '../brokers/failure-rules.ts'
-import { NO_QUORUM_PATTERN } from '../brokers/rollouts.ts'
 import { describeRepeatedError, hasQuorum, isBrokerUp, isQuorumLost } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { findLoggedCure } from '../starts/cures.ts'
+import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findStartObstacle } from '../starts/obstacles.ts'
 import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
@@ -41,12 +41,12 @@ const MIN_LOOP_RESTARTS = 2
  * advice is kept only if the operator has to act before a start.
  */
 const toBrokerCause = (now: Survey, node: ClusterNode, failure: BrokerFailure): Cause | null => {
-  const { kind, restart, because, instead, confirm } = failure
+  const { kind, restart, because, instead, confirm, mayRecur } = failure
   if (KINDS_WITHOUT_CAUSE.includes(kind) || (instead === null && kind !== 'network')) return null
 
   const damage =
     kind === 'damaged-file' ? findLoggedDamage(now, valueForDisplay(node.signals, []))?.damage.cause : undefined
-  const needsRepair = restart === 'no' || confirm === true || kind === 'oom'
+  const needsRepair = restart === 'no' || confirm === true || kind === 'oom' || (kind === 'exited' && mayRecur)
   return { kind, because: damage ?? stripLogTimestamp(because), advice: needsRepair ? instead : null }
 }
 
@@ -57,12 +57,7 @@ const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
 
   const line = findExitCause(node)
   if (line === undefined) return null
-  const logged = findLoggedCause(listSignalsSinceStart(node.signals.value))
-  return {
-    kind: 'exited',
-    because: stripLogTimestamp(line),
-    advice: logged?.line === line ? findLoggedCure(node) : null,
-  }
+  return { kind: 'exited', because: stripLogTimestamp(line), advice: findLoggedCure(now, node) }
 }
 
 const findObstacleCause = (now: Survey, node: ClusterNode): Cause | null => {
@@ -116,25 +111,30 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,
     classified,
-    repeated !== null && { kind: 'repeated-error', because: repeated, advice: null },
+    repeated !== null && {
+      kind: 'repeated-error',
+      because: repeated,
+      advice: isRefusedLogin(repeated) ? UNDO_LOGIN_ADVICE : null,
+    },
   ])
 
   // If the quorum is lost, drop the causes that only say so: the diagnosis already reports that.
   return causes
-    .filter(({ because }) => !isQuorumLost(now) || !NO_QUORUM_PATTERN.test(because))
+    .filter(({ because }) => !isQuorumLost(now) || !hasOnlyMissedQuorum(node) || !NO_QUORUM_PATTERN.test(because))
     .map((cause) => ({ node: node.name, broker, ...cause }))
 }
 
-/** Lists the causes that kdr can see for every broker, controller and ZooKeeper server that does not serve. */
+/** A registry also exits when Kafka fails. Its error then adds nothing. */
+const isRegistryOfWorkingKafka = (now: Survey, { roles }: ClusterNode): boolean =>
+  roles.includes('schema-registry') && now.brokers.known && now.brokers.value.every(({ id }) => isBrokerUp(now, id))
+
+/** Lists the causes that kdr can see for every broker, controller, ZooKeeper server and registry that does not serve. */
 export const listNodeCauses = (now: Survey): readonly NodeCause[] =>
   valueForDisplay(now.members, [])
-    .filter((node) => node.roles.includes('broker') || isVoter(node))
+    .filter((node) => node.roles.includes('broker') || isVoter(node) || isRegistryOfWorkingKafka(now, node))
     .flatMap((node) => listCausesOfNode(now, node))
 
 const MAX_DESCRIBED_CAUSES = 3
-
-/** Removes digits, so that causes on different nodes match although their names, paths and counts differ. */
-const omitDigits = (text: string): string => text.replace(/\d+/g, '')
 
 /** The diagnosis has room only for short advice. A recovery prints the longer advice before it changes anything. */
 const KINDS_WITH_SHORT_ADVICE: readonly NodeCause['kind'][] = [
@@ -143,7 +143,10 @@ const KINDS_WITH_SHORT_ADVICE: readonly NodeCause['kind'][] = [
   'fatal-start-up',
   'exited',
   'cut-off',
+  'repeated-error',
 ]
+
+const FAILED_START_KINDS: readonly NodeCause['kind'][] = ['fatal-start-up', 'exited']
 
 const describeCause = (
   { node, kind, because, advice }: NodeCause,
@@ -161,7 +164,12 @@ const describeCause = (
  * Returns one clause for each cause, to append to the diagnosis. `quoted` is the text of the diagnosis so far: causes
  * that it already names are left out. Nodes with the same cause share one clause.
  */
-export const describeNodeCauses = (now: Survey, verdict: Diagnosis['verdict'], quoted: string): readonly Message[] => {
+export const describeNodeCauses = (
+  now: Survey,
+  verdict: Diagnosis['verdict'],
+  quoted: string,
+  hasRollback: boolean,
+): readonly Message[] => {
   const causes = listNodeCauses(now)
   const isQuoted = (because: string): boolean => omitDigits(quoted).includes(omitDigits(because))
   const isNotYetNamed = ({ node, broker, kind, because }: NodeCause): boolean => {
@@ -175,6 +183,11 @@ export const describeNodeCauses = (now: Survey, verdict: Diagnosis['verdict'], q
   const clauses = groups
     .slice(0, MAX_DESCRIBED_CAUSES)
     .flatMap(([first, ...alike]) => (first === undefined ? [] : describeCause(first, alike)))
+  // A cause that the diagnosis has quoted still needs its advice, unless that is a rollback, which follows.
+  const [advice] = causes.flatMap(({ kind, because, advice }) =>
+    FAILED_START_KINDS.includes(kind) && isQuoted(because) ? (advice ?? []) : [],
+  )
+  if (advice !== undefined && !hasRollback) clauses.unshift(advice)
   const more = groups.length - MAX_DESCRIBED_CAUSES
   return more > 0 ? [...clauses, `${plural(more, 'more cause')} in --output json`] : clauses
 }

@@ -35,6 +35,7 @@ import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { addFullDisks } from '../full-disks.ts'
 import { describeOperator } from '../operator.ts'
 import { findQuorumRepair } from '../quorum/repairs.ts'
+import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { describeNodeCauses } from './causes.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
@@ -217,7 +218,7 @@ const addCauses = ({ verdict, because }: Diagnosis, survey: Survey): Message => 
   return joinAdvice(
     compact([
       reason,
-      ...describeNodeCauses(survey, verdict, quoted),
+      ...describeNodeCauses(survey, verdict, quoted, (findBadRollout(survey) ?? adviseLateRollback(survey)) !== null),
       versions !== null && !quoted.includes(versions) && versions,
     ]),
     '; ',
@@ -238,6 +239,10 @@ const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
   const withCauses = withDiagnosisReason(diagnosis, because)
   const badRollout = findBadRollout(survey)
   if (badRollout !== null) return { ...withCauses, ...NO_RECOVERY, instead: badRollout.instead }
+  // Such nodes look like controllers that have lost their metadata. Only the recovery of other brokers can still help.
+  const kraftObstacle = findAnyKraftObstacle(survey)
+  if (kraftObstacle !== undefined && !['single-broker', 'multi-broker'].includes(diagnosis.verdict))
+    return { ...withCauses, ...NO_RECOVERY, instead: kraftObstacle.cure }
   if (rollback !== null && !hasRecovery)
     return { ...withCauses, instead: joinAdvice(compact([withCauses.instead, rollback]), '; ') }
 

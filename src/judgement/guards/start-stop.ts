@@ -53,6 +53,7 @@ import {
   uncleanKnownGuard,
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from './platform.ts'
+import { checkZooKeeperDisk } from './zookeeper-disk.ts'
 
 const adviseOtherVoter = (): Message =>
   advise`bring another node of the quorum back first: ${formatQuorumCommand('kraft')};
@@ -200,12 +201,16 @@ export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] 
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
   buildStopGuards<T>(defineBrokerGuard(MIN_ISR_GUARD, checkNotSurvivor))
 
-/** Checks the start of the broker on this node for an unfit disk (G2) and for an unclean election (UNCLEAN). */
+/** Checks the start of the broker on this node for an unfit disk (G2, CLUSTER) and for an unclean election (UNCLEAN). */
 export const checkBrokerStartOnNode = (now: Survey, name: string): Refusals => {
   const [broker] = listBrokersOnNodes(now, [name])
   if (broker === undefined)
     return buildUnknownRefusal(BLANK_DISK_GUARD, `kdr cannot see which broker runs in ${name}`, [name])
-  return [noEmptyDiskLeaderGuard().check(now, { broker }), uncleanKnownGuard().check(now, { broker })]
+  return [
+    checkZooKeeperDisk(now, { member: name }),
+    noEmptyDiskLeaderGuard().check(now, { broker }),
+    uncleanKnownGuard().check(now, { broker }),
+  ]
 }
 
 /**

@@ -2,11 +2,13 @@
 // broker that the replicas have in common, an error that a follower repeats in its log, and the versions of the
 // brokers. A "link" is the connection over which one follower fetches from one leader. `explainStalledLinks` is used by
 // `kdr diagnose`, and by a recovery that gives up waiting for replicas.
+
 import { compact } from '../../collections.ts'
 import type { RepeatedError } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { describeMixedVersions, groupBrokersByVersion } from '../brokers/versions.ts'
 import { joinTruncated } from '../findings.ts'
+import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { adviseNetworkCheck, describeStalledLinks, listStalledFollowers, type StalledReplica } from './stalled-links.ts'
 
@@ -62,7 +64,10 @@ const adviseOnVersions = (now: Survey): string => {
 
 const adviseFirstCheck = (now: Survey, cause: LikelyCause, error: FollowerError | undefined): string | null => {
   if (cause === 'versions') return adviseOnVersions(now)
-  if (cause === 'security') return 'check the certificates, the login and the ACLs of the inter-broker listener'
+  if (cause === 'security') {
+    const undo = isRefusedLogin(error?.text) ? `${UNDO_LOGIN_ADVICE}. If there was none, ` : ''
+    return `${undo}check the certificates, the login and the ACLs of the inter-broker listener`
+  }
   return cause === 'logged-error' ? `repair the error that the log of broker ${error?.broker} shows` : null
 }
 

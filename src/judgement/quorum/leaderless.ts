@@ -10,6 +10,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { findExitCause } from '../brokers/exit-cause.ts'
 import { BROKER_STARTUP_MS } from '../brokers/status.ts'
 import { joinTruncatedNames } from '../findings.ts'
+import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findDiskObstacle } from '../starts/obstacles.ts'
 import { adviseOnQuorumSettings, differsFromPeers } from '../starts/quorum-address.ts'
 import { getKraftView, isWaitingFor } from '../survey-views.ts'
@@ -62,7 +63,8 @@ export const findLeaderlessQuorum = (now: Survey): QuorumDeadEnd | null => {
     quoteBrokerExit(now),
     leaderless?.error,
   ]).join('; ')
-  return { because, cure: unwritable?.disk.cure ?? adviseOnQuorumSettings(nodes) }
+  const undo = isRefusedLogin(because) ? `${UNDO_LOGIN_ADVICE}. If there was none, ` : ''
+  return { because, cure: unwritable?.disk.cure ?? `${undo}${adviseOnQuorumSettings(nodes)}` }
 }
 
 /** Returns the failure if a node does not join a quorum that works, and has other addresses of it than its peers. */

@@ -9,6 +9,7 @@ import { findManualRepair } from '../brokers/status.ts'
 import { joinTruncatedBy, listNames } from '../findings.ts'
 import { adviseCures } from '../starts/cures.ts'
 import { findStartObstacle, type StartObstacle } from '../starts/obstacles.ts'
+import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
 import { isWaitingFor } from '../survey-views.ts'
 import { findLeaderlessQuorum } from './leaderless.ts'
 import { getQuorumStatus, QUORUM_CASES, type QuorumFailure, type QuorumNode, type QuorumStatus } from './status.ts'
@@ -55,6 +56,8 @@ const mayGoOnWith = (now: Survey, quorum: QuorumStatus, node: QuorumNode, hinder
 
 /** Returns the refusal if the recovery of this failure may start no node, and no node is starting by itself. */
 export const findQuorumRefusal = (now: Survey, failure: QuorumFailure): QuorumRefusal | null => {
+  const kraftObstacle = failure.kind === 'kraft' ? findAnyKraftObstacle(now) : undefined
+  if (kraftObstacle !== undefined) return { blocked: kraftObstacle.because, hint: kraftObstacle.cure }
   // These recoveries replace the data of the nodes before they start any.
   if (failure.case === QUORUM_CASES.allDataLost || failure.case === QUORUM_CASES.kraftMajorityEmpty) return null
   const leaderless = findLeaderlessQuorum(now)

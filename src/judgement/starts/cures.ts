@@ -1,26 +1,56 @@
 // Says what a person must change before a node can start, whatever its role is. Every run that ends at a failed start
 // advises this, so that its next command is never only the one that has just failed.
+
 import { compact, groupBy } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { valueForDisplay } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
+import { type ClusterNode, hasOldRevision, wasKilled } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { findExitCause, findLoggedCause, listSignalsSinceStart } from '../brokers/exit-cause.ts'
+import { findExitCause, findLoggedCause, listSignalsSinceStart, NO_QUORUM_PATTERN } from '../brokers/exit-cause.ts'
 import { getCure } from '../brokers/failure-rules.ts'
-import { NO_QUORUM_PATTERN } from '../brokers/rollouts.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
-import { listBrokersOnNodes } from '../survey-views.ts'
+import { findLoggedDamage, listBrokersOnNodes } from '../survey-views.ts'
+import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from './last-change.ts'
 import { adviseOnFullDisk, findStartObstacle } from './obstacles.ts'
 import { adviseOnQuorumSettings } from './quorum-address.ts'
 
-/** Returns the cure for the known cause with which the node's log ends, or null. */
-export const findLoggedCure = (node: ClusterNode): string | null => {
-  const logged = findLoggedCause(listSignalsSinceStart(valueForDisplay(node.signals, [])))
+const findKnownCause = (node: ClusterNode) =>
+  findLoggedCause(listSignalsSinceStart(valueForDisplay(node.signals, [])), findExitCause(node) !== undefined)?.cause
+
+/** Returns the cure for the failure in the node's log, or null. Damaged files and a missed quorum have other cures. */
+export const findLoggedCure = (now: Survey, node: ClusterNode): string | null => {
+  const cause = findKnownCause(node)
   // An empty disk of a voter is for the recovery of the quorum to judge. Formatting it by hand can lose the metadata.
-  if (logged === undefined || logged.cause.kind === 'blank-disk') return null
-  return logged.cause.kind === 'disk-full' ? adviseOnFullDisk(node) : logged.cause.advice
+  if (cause?.kind === 'blank-disk') return null
+  if (cause !== undefined)
+    return cause.kind === 'disk-full' ? adviseOnFullDisk(node) : adviseOnFailedStart(now, node, cause)
+
+  const error = findExitCause(node)
+  if (error === undefined || node.startErrors === undefined || hasLoggedDamage(now, node)) return null
+  const mayBeOver = NO_QUORUM_PATTERN.test(error) || wasKilled(node)
+  return mayBeOver && !isRefusedLogin(error) && !isExpiredCertificate(error) ? null : adviseOnFailedStart(now, node)
+}
+
+const hasLoggedDamage = (now: Survey, { signals }: ClusterNode): boolean =>
+  findLoggedDamage(now, valueForDisplay(signals, [])) !== null
+
+/** The error that a node died of, and how to repair its cause. */
+export interface RepairQuestion {
+  readonly line: string
+  readonly repair: Message
+}
+
+/** Returns what to ask before the start of a node of the quorum, if kdr can neither make nor measure the repair. */
+export const findVoterRepairQuestion = (now: Survey, node: ClusterNode): RepairQuestion | null => {
+  const cause = findKnownCause(node)
+  if (cause?.check !== undefined || cause?.endsWithProcess || hasLoggedDamage(now, node) || hasOldRevision(node))
+    return null
+  const [line, repair] = [findExitCause(node), findLoggedCure(now, node)]
+  return line === undefined || repair === null ? null : { line: stripLogTimestamp(line), repair }
 }
 
 /** Returns the cure for a node that has failed to start or may not start, or null if kdr knows none. */
@@ -29,7 +59,7 @@ export const findCure = (now: Survey, node: ClusterNode): Message | null => {
   if (broker !== undefined && (hasQuorum(now) || !node.roles.includes('controller')))
     return getCure(classifyFailure(now, broker))
 
-  const cure = findStartObstacle(now, node)?.cure ?? findLoggedCure(node)
+  const cure = findStartObstacle(now, node)?.cure ?? findLoggedCure(now, node)
   if (cure !== null || !NO_QUORUM_PATTERN.test(findExitCause(node) ?? '')) return cure
   return adviseOnQuorumSettings(valueForDisplay(now.members, []).filter(({ roles }) => roles.includes('controller')))
 }
@@ -47,3 +77,14 @@ export const adviseCures = (now: Survey, nodes: readonly ClusterNode[]): Message
 
 export const adviseBrokerCures = (now: Survey, brokers: readonly number[]): Message | null =>
   adviseCures(now, compact(brokers.map((id) => findBrokerNode(now, id))))
+
+/** Lists the limits that these brokers have run into. A new process works without a repair, but only for a while. */
+export const listLimitsToRaise = (now: Survey, brokers: readonly number[]): readonly string[] => {
+  const limits = brokers.flatMap((id) => {
+    const { kind, instead } = classifyFailure(now, id)
+    return (kind === 'open-files' || kind === 'oom') && typeof instead === 'string' ? [{ id, instead }] : []
+  })
+  return [...groupBy(limits, ({ instead }) => instead)].map(
+    ([advice, same]) => `on ${nameBrokers(same.map(({ id }) => id))}, ${advice}`,
+  )
+}

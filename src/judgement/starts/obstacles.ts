@@ -1,8 +1,10 @@
 // The checks before a start, which are the same for a broker, a controller and a ZooKeeper server. An obstacle is a
-// condition that kdr has measured just now, and on which the node would exit. kdr starts no node against one.
+// condition that kdr has measured just now, and on which the node would exit or do harm. kdr starts no node against
+// one.
 //
 // A cause that only an old log shows is no obstacle, because it may be gone. kdr then tries the start, and prints the
 // cure if it fails (cures.ts).
+
 import { advise, type Message, shellLine } from '../../model/advice.ts'
 import { isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -11,6 +13,7 @@ import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { findKraftObstacle } from './zookeeper-disk.ts'
 
 export interface StartObstacle {
   readonly kind: 'disk-full' | 'volume' | 'fatal-start-up' | 'no-identity'
@@ -118,5 +121,8 @@ const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null 
 /** Returns why a node that does not run would exit at its start, or null if kdr sees no such reason. */
 export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle | null =>
   isKnownAs(node.state, 'stopped') || isKnownAs(node.state, 'pending')
-    ? (findMachineObstacle(node) ?? findDiskObstacle(node) ?? findMyidObstacle(now, node))
+    ? (findKraftObstacle(now, node) ??
+      findMachineObstacle(node) ??
+      findDiskObstacle(node) ??
+      findMyidObstacle(now, node))
     : null

@@ -92,3 +92,6 @@ const LOG_TIMESTAMP_PATTERN =
 
 /** Removes the time and the level from a line, so that two crashes with the same cause give the same text. */
 export const stripLogTimestamp = (line: string): string => line.replace(LOG_TIMESTAMP_PATTERN, '')
+
+/** Removes digits, so that two errors match although their nodes, paths and counts differ. */
+export const omitDigits = (text: string): string => text.replace(/\d+/g, '')

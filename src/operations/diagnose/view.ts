@@ -82,6 +82,8 @@ export interface DiagnosisView extends DiagnosedCluster, Pick<Spelt<Diagnosis>, 
   /** What kdr has read about clients. With `--watch`, the next diagnosis compares its groups with these. */
   readonly clientView?: ClientView | undefined
   readonly impact: ClientImpact
+  /** Whether a recovery has just verified the cluster, which includes writes. */
+  readonly isVerified?: boolean
   /** The state of the mirror, or null if the cluster belongs to no pair. */
   readonly mirror: MirrorDiagnosis<string> | null
   readonly openRun: OpenRun | null

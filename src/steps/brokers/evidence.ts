@@ -1,6 +1,7 @@
 // Steps that run before kdr changes anything in a broker recovery. They save evidence in the run's folder, classify the
 // broker's failure, and take a snapshot of an outage. The evidence is the state of the cluster, and the logs of the
 // node's current and previous process. A restart overwrites those logs, and the postmortem needs them.
+
 import { compact, isPlainObject, pick } from '../../collections.ts'
 import { listUnreadableLogs } from '../../engine/old-journals.ts'
 import { type Decision, decide, type InspectSpec, inspect, type Step } from '../../engine/step.ts'
@@ -9,6 +10,8 @@ import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
 import { findConnectionFailure, findMissedFact } from '../../judgement/brokers/status.ts'
+import { listLimitsToRaise } from '../../judgement/starts/cures.ts'
+import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, joinAdvice, type Message, spellCommands, uniqueMessages } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isUnknownBecause, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -28,6 +31,8 @@ export interface SavedEvidence {
   readonly missing: readonly string[]
   /** The entries of `missing` that kdr could not read. The others are empty logs. Old journals lack this field. */
   readonly unreadable: readonly string[]
+  /** What keeps the failure from happening again. After the restart, no log shows it any more. */
+  readonly limitsToRaise: readonly string[]
 }
 
 const EVIDENCE_LOG_LINES = 5000
@@ -58,6 +63,8 @@ export const buildEvidenceStep = ({
     title: 'Capture evidence',
     resolve: async (world) => ({ target: await (save?.(world) ?? saveNodeEvidence(world, listNodes())) }),
     preview: (_, commands) => ({ sentence, commands: listNodes().map((node) => commands.logs(node)) }),
+    migrate: (journalled) => ({ limitsToRaise: [], ...journalled }),
+    followUps: ({ limitsToRaise }) => limitsToRaise.map((text) => ({ text, command: null })),
     isRoutine: (evidence) => listUnreadableLogs(evidence).length === 0,
     summary: ({ files, missing }) =>
       `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
@@ -105,10 +112,9 @@ export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[
     if (why !== null) unreadable.push(entry)
   }
 
-  files.push(
-    world.saveEvidence('survey.json', toJsonText(spellCommands(toJsonSurvey(await world.survey()), world.selection))),
-  )
-  return { files, missing, unreadable }
+  const now = await world.survey()
+  files.push(world.saveEvidence('survey.json', toJsonText(spellCommands(toJsonSurvey(now), world.selection))))
+  return { files, missing, unreadable, limitsToRaise: listLimitsToRaise(now, listBrokersOnNodes(now, nodes)) }
 }
 
 interface NodeLogRequest {
@@ -188,6 +194,7 @@ export interface OutageSnapshot {
   readonly ends: Readonly<Record<string, LogEndOffsets>>
   /** Warnings for the operator, before anything is scaled or started. */
   readonly warnings: readonly Message[]
+  readonly limitsToRaise: readonly string[]
 }
 
 const SNAPSHOT_LOG_LINES = 2000
@@ -258,7 +265,8 @@ const captureSnapshot = async (
     if (why !== null) files.push(`${name} (not available: ${why})`)
     else if (lines.length > 0) files.push(world.saveEvidence(name, `${lines.join('\n')}\n`))
   }
-  return { files, ends, warnings: listRecoveryWarnings(now) }
+  const dead = outage.dead.map(({ broker }) => broker)
+  return { files, ends, warnings: listRecoveryWarnings(now), limitsToRaise: listLimitsToRaise(now, dead) }
 }
 
 /** Builds the step that saves the snapshot of an outage, and warns of settings that endanger the recovery. */
@@ -278,6 +286,8 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
       sentence: 'save the state of the cluster in the folder of the run',
       commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],
     }),
+    migrate: (journalled) => ({ limitsToRaise: [], ...journalled }),
+    followUps: ({ limitsToRaise }) => limitsToRaise.map((text) => ({ text, command: null })),
     isRoutine: ({ warnings }) => warnings.length === 0,
     summary: ({ files, ends, warnings }) =>
       joinAdvice(

@@ -21,8 +21,9 @@ import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/loss/compare-replicas.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
+import type { RepairQuestion } from '../../judgement/starts/cures.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
-import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
+import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { type ClusterNode, listLostClaims } from '../../model/node.ts'
@@ -228,22 +229,16 @@ export const waitForBrokerRejoin = ({
 // For some causes of a broker's exit, kdr cannot check whether they have been repaired. It then asks the operator
 // before it starts the broker. Each confirmation allows one start.
 
-/** The log line that the broker died of, and how to repair its cause. */
-interface RepairQuestion {
-  readonly line: string
-  readonly repair: Message
-}
-
 /** Returns the question to ask before this start, or null if there is none. */
 export const findRepairQuestion = (now: Survey, broker: number): RepairQuestion | null => {
   const { confirm, because, instead } = classifyFailure(now, broker)
   return confirm === true ? { line: stripLogTimestamp(because), repair: instead ?? 'read its log' } : null
 }
 
-const formatRepairQuestion = ({ line, repair }: RepairQuestion): readonly Message[] => [
+export const formatRepairQuestion = ({ line, repair }: RepairQuestion): readonly Message[] => [
   `it died of: ${line}`,
   advise`kdr cannot see whether the cause was repaired. Approve the start only if it was:
-    otherwise the broker dies again. To repair it: ${repair}`,
+    otherwise the node dies again. To repair it: ${repair}`,
 ]
 
 /**
@@ -253,12 +248,12 @@ const formatRepairQuestion = ({ line, repair }: RepairQuestion): readonly Messag
 const confirmedRepairs = new WeakMap<Step, Map<number, string>>()
 
 const recordConfirmedRepair = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): void => {
-  confirmedRepairs.set(step, (confirmedRepairs.get(step) ?? new Map<number, string>()).set(broker, line))
+  confirmedRepairs.set(step, (confirmedRepairs.get(step) ?? new Map<number, string>()).set(broker, omitDigits(line)))
 }
 
 /** Whether the broker has exited with the same log line again, after the operator had confirmed the repair. */
 const hasDiedOfSameCause = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): boolean =>
-  confirmedRepairs.get(step)?.get(broker) === line
+  confirmedRepairs.get(step)?.get(broker) === omitDigits(line)
 
 interface StartBrokerTarget extends NodeTarget, StartTarget {
   readonly broker: number
@@ -333,7 +328,7 @@ export const startFailedBroker = ({
           }
         if (arrivals?.listFailed().includes(broker) && classifyFailure(now, broker).mayRecur)
           return {
-            nothing: `NOT BACK: this run already started ${name}, and it did not reach the quorum`,
+            nothing: `NOT BACK: this run already started ${name}, and it exited again`,
             warning: 'followed-up',
           }
 

@@ -1,6 +1,6 @@
 // Repairs the damaged files of a broker or controller before it starts. Kafka names only the first damaged file at each
 // start, so kdr checks all of them at once. `repairDamagedFiles` builds these steps:
-// 1. Read the node's log and its small files, and find the damage.
+// 1. Read the node's log and its small files, and find the damage. On Docker, a container of kdr may have to read them.
 // 2. Stop the node if its platform keeps restarting it.
 // 3. Read the files through a pod or container, if kdr cannot reach them directly.
 // 4. Move aside the files that Kafka can rebuild or fetch again. Nothing is deleted.
@@ -114,6 +114,8 @@ interface FileCheckState {
   /** What the question before the move says about them. */
   refetchNotes: readonly string[]
   needsRepair: boolean
+  /** Whether a container of kdr reads the files, although nothing has shown damage so far. */
+  readsFirst: boolean
   /** Whether a pod or container of kdr has tried to read the files. */
   inspected: boolean
   /** The folders that the files were moved to, or null if nothing was moved. */
@@ -235,6 +237,13 @@ const describeCheck = (
   return `found nothing that stops a start in ${plural(folders, 'folder')}; kdr does not read segments`
 }
 
+const hasSoundFiles = ({ needsRepair, dirs }: FileCheckState): boolean =>
+  !needsRepair && dirs.known && dirs.value.length > 0
+
+/** A container of kdr reads the files within a second. A pod may need minutes, so it waits for a sign of damage. */
+const isQuickToInspect = ({ platform }: ReadWorld, node: ClusterNode): boolean =>
+  platform.kind === 'docker' && getNodeState(node) === 'stopped' && !isWaitingFor(node, 'NoContainer')
+
 const checkFiles = (context: FileRepairContext): Step =>
   inspect<{ readonly result: string }>({
     id: 'check-files',
@@ -263,9 +272,11 @@ const checkFiles = (context: FileRepairContext): Step =>
       state.needsRepair = state.dirs.known
         ? findings.length > 0
         : trimmed.length > 0 || findLoggedDamage(now, signals) !== null
+      state.readsFirst = !state.dirs.known && !state.needsRepair && isQuickToInspect(world, observed.node)
+      if (state.readsFirst) return { target: { result: `a container of kdr reads the files of ${member}` } }
       return { target: { result: describeCheck(member, state, findings) } }
     },
-    isRoutine: () => !context.state.needsRepair && valueForDisplay(context.state.dirs, []).length > 0,
+    isRoutine: () => context.state.readsFirst || hasSoundFiles(context.state),
     summary: ({ result }) => result,
   })
 
@@ -317,11 +328,21 @@ const stopCrashLoop = (context: FileRepairContext): Step =>
     done: checkNodeStopped,
   })
 
+const judgeInspectedFiles = async (world: ReadWorld, context: FileRepairContext): Promise<void> => {
+  const { state } = context
+  if (!state.dirs.known) return
+  const now = await world.survey(NODE_ASPECTS)
+  const trimmed = await compareLogStarts(world, now, context)
+  // A replica that kdr misses here is found after the start, before any election.
+  if (!('unknown' in trimmed)) state.trimmed = trimmed
+  state.needsRepair = listFindings(now, state, state.dirs.value).length > 0
+}
+
 const inspectFiles = (context: FileRepairContext): Step =>
   act<{ readonly member: string; readonly paths: readonly string[] }>({
     id: 'look-at-files',
     title: 'Read the files of the node through a pod or container',
-    why: 'The node has a damaged file, and kdr cannot reach its disks from here.',
+    why: 'The node may have a damaged file, and kdr cannot reach its disks from here.',
     effect: 'probe',
     aspects: ['members'],
     budget: { expected: seconds(15), deadline: minutes(20) },
@@ -331,7 +352,8 @@ const inspectFiles = (context: FileRepairContext): Step =>
     }),
     preview: ({ member }) =>
       `mount the disks of ${member} read-only in a pod or container of kdr, read the small files, then delete it`,
-    act: async ({ clock, change }, { member, paths }) => {
+    act: async (world, { member, paths }) => {
+      const { clock, change } = world
       const { inspectDataFiles } = change.platform
       if (inspectDataFiles !== undefined)
         context.state.dirs = await readFiles(
@@ -340,13 +362,18 @@ const inspectFiles = (context: FileRepairContext): Step =>
           MOUNT_AND_READ_TIMEOUT_MS,
         )
       context.state.inspected = true
+      if (context.state.readsFirst) await judgeInspectedFiles(world, context)
     },
     expect: (now, { member }) => withNodeStopped(now, member),
     done: (now, { member }) => {
       const { state } = context
       if (!state.inspected) return { state: 'not-started', detail: `the files of ${member} were not read yet` }
       const findings = listFindings(now, state, valueForDisplay(state.dirs, []))
-      return { state: 'done', detail: describeCheck(member, state, findings) }
+      return {
+        state: 'done',
+        detail: describeCheck(member, state, findings),
+        ...(hasSoundFiles(state) && { routine: true }),
+      }
     },
   })
 
@@ -559,6 +586,7 @@ export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
     trimmed: [],
     refetchNotes: [],
     needsRepair: false,
+    readsFirst: false,
     inspected: false,
     kept: null,
   }
@@ -576,7 +604,11 @@ export const repairDamagedFiles = (inputs: FileRepairInputs): FileRepair => {
     id: `damaged-${round}`,
     title: 'if files are damaged: move aside what Kafka can rebuild or fetch again',
     sample: () => listParts(),
-    items: () => (state.needsRepair ? [{ key: round, title: inputs.member(), parts: listParts() }] : []),
+    items: () =>
+      compact([
+        state.readsFirst && { key: `read-${round}`, title: inputs.member(), parts: [inspectFiles(context)] },
+        state.needsRepair && { key: round, title: inputs.member(), parts: listParts() },
+      ]),
   })
   return { parts: [checkFiles(context), repair], hasMoved: () => state.kept !== null, signals: () => state.signals }
 }

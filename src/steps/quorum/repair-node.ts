@@ -32,7 +32,7 @@ import {
   isSilentController,
   QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
-import { findCure } from '../../judgement/starts/cures.ts'
+import { findCure, findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -43,7 +43,7 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { formatKubectl, GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { isProjected, projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { getLastLogSignal } from '../brokers/start.ts'
+import { formatRepairQuestion, getLastLogSignal } from '../brokers/start.ts'
 import { repairDamagedFiles } from '../disks/damaged-files.ts'
 import {
   buildReconnectStep,
@@ -74,6 +74,10 @@ interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly besides: readonly string[]
   /** What else the start needs if the node has a Kubernetes operator or a lost volume, and otherwise null. */
   readonly operated: OperatedStart | null
+}
+
+interface QuorumStartTarget extends QuorumNodeTarget {
+  readonly question: RepairQuestion | null
 }
 
 /** Returns undefined if the node has no vote, or the quorum could not be read. Its disk then counts as unknown. */
@@ -266,7 +270,7 @@ const resolveNodeStart = (
   inputs: QuorumNodeInputs,
   commands: PlatformCommands,
   isLastStart: boolean,
-): StepResolution<QuorumNodeTarget> => {
+): StepResolution<QuorumStartTarget> => {
   const { member, failedQuorum } = inputs
   const repair = findQuorumRepair(now)
   if (repair !== null) return { blocked: repair.because, hint: formatManualRepair(repair) }
@@ -287,7 +291,7 @@ const resolveNodeStart = (
   const obstacle = findEnsembleObstacle(now, inputs, observed.node, commands)
   if (obstacle !== null) return obstacle
 
-  const target = toQuorumNodeTarget(now, inputs, null)
+  const target = { ...toQuorumNodeTarget(now, inputs, null), question: findVoterRepairQuestion(now, observed.node) }
   const needsFormat = failedQuorum.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
   const formatCommand = needsFormat
     ? commands.format(member, target.clusterId ?? findBrokersClusterId(now) ?? '<cluster.id>')
@@ -314,6 +318,23 @@ const resolveNodeStart = (
   }
 }
 
+const describeNodeStart = (target: QuorumStartTarget) => {
+  const { member, disk, besides, operated } = target
+  // A target in the journal of an older kdr has no question.
+  const question = 'question' in target ? target.question : null
+  return {
+    sentence: `start ${member} on ${DISK_LABELS[disk]}${question === null ? '' : ': was it repaired?'}`,
+    ...(disk !== 'blank' && { outcome: `${member} keeps its data and joins the other nodes` }),
+    changes: compact([
+      ...(question === null ? [] : formatRepairQuestion(question)),
+      disk === 'blank' && `${member} has no data and copies everything from the other nodes`,
+      besides.length > 0 &&
+        operated === null &&
+        `${besides.join(', ')} starts too: a StatefulSet cannot leave out an ordinal`,
+    ]),
+  }
+}
+
 /**
  * Builds the step that starts a node. Use the id `start-member-again` for a second start, after the node has exited and
  * was repaired.
@@ -329,7 +350,7 @@ export const startQuorumNode = (
   let tried = false
   /** The brokers on this node and on those that start with it. */
   let brokers: readonly number[] = []
-  return buildStartStep<QuorumNodeTarget & StartTarget>({
+  return buildStartStep<QuorumStartTarget & StartTarget>({
     id,
     title: 'Start the node and wait until it takes part',
     brief: true,
@@ -378,16 +399,7 @@ export const startQuorumNode = (
       }
       return 'target' in resolution ? { target: { ...resolution.target, missing: [] } } : resolution
     },
-    describe: ({ member, disk, besides, operated }) => ({
-      sentence: `start ${member} on ${DISK_LABELS[disk]}`,
-      ...(disk !== 'blank' && { outcome: `${member} keeps its data and joins the other nodes` }),
-      changes: compact([
-        disk === 'blank' && `${member} has no data and copies everything from the other nodes`,
-        besides.length > 0 &&
-          operated === null &&
-          `${besides.join(', ')} starts too: a StatefulSet cannot leave out an ordinal`,
-      ]),
-    }),
+    describe: describeNodeStart,
     listStartedBefore: () => {
       const order = sortNodesForStart(inputs, listNames(inputs.failedQuorum.valueOrNull()?.broken ?? []))
       return order.slice(0, Math.max(0, order.indexOf(inputs.member)))

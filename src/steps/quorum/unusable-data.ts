@@ -8,14 +8,14 @@ import {
   act,
   forEach,
   type Guard,
+  inspect,
   type RunbookPart,
   SAMPLE_NAME,
   type Step,
   type StepResolution,
   type WriteStepSpec,
 } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
-import { pickCauseSignal } from '../../judgement/brokers/exit-cause.ts'
+import { findExitCause, pickCauseSignal } from '../../judgement/brokers/exit-cause.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../../judgement/findings.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
@@ -30,12 +30,10 @@ import { advise, kdr } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
 import { isKnownAs, known, unknown, valueForDisplay } from '../../model/known.ts'
-import { type LogSignal, wasKilled } from '../../model/node.ts'
+import { type ClusterNode, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { callWithin } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
   buildStopStep,
@@ -68,17 +66,6 @@ import { resolveRunningNode, SHORT_GRACE_STOP_OPTIONS } from './stop-cluster.ts'
 interface CorruptDataTarget extends QuorumGuardTarget {
   /** The line of the node's log that reports the corrupt data. */
   readonly line: string
-}
-
-const LOG_TAIL_LINES = 200
-
-/** Returns the log line that best explains why the node exited, or null if kdr recognises none. */
-const readExitSignal = async (world: ReadWorld, node: string): Promise<LogSignal | null> => {
-  const lines = await callWithin(world.clock, seconds(15), (signal) =>
-    world.platform.logs(node, { tail: LOG_TAIL_LINES, previous: false }, signal),
-  )
-  const signals = parseLogSignals(lines)
-  return signals.find(({ kind }) => kind === 'corrupt-data') ?? pickCauseSignal(signals) ?? signals.at(-1) ?? null
 }
 
 /** Refuses to move a node's data aside unless the other nodes have quorum without it. --force cannot override this. */
@@ -136,15 +123,11 @@ const explainUnreadableMajority = (now: Survey, blocked: string): StepResolution
   return { blocked, hint: repair }
 }
 
-/**
- * Finds out from a node's log why it has exited. Returns a target for the step only if moving the node's data aside is
- * a safe repair.
- */
-const resolveExitCause = async (
-  world: ReadWorld,
-  nodeInputs: QuorumNodeInputs,
-): Promise<StepResolution<CorruptDataTarget>> => {
-  const now = await surveyUntil(world, isElectionOver, { aspects: QUORUM_ASPECTS, timeout: ELECTION_TIMEOUT_MS })
+const surveyAfterElection = (world: ReadWorld): Promise<Survey> =>
+  surveyUntil(world, isElectionOver, { aspects: [...QUORUM_ASPECTS, 'signals'], timeout: ELECTION_TIMEOUT_MS })
+
+/** Returns the node if it has exited by itself, so that only its log can say why. */
+const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<ClusterNode> => {
   const { member } = nodeInputs
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
@@ -157,38 +140,67 @@ const resolveExitCause = async (
   if (target.disk === 'blank' && !listEmptyQuorumNodes(nodeInputs.failedQuorum.value()).includes(member))
     return { nothing: `${member} has no data to move` }
   if (wasKilled(observed.node)) return { nothing: `${member} was killed, and did not fail on its data` }
+  const { signals } = observed.node
+  return signals.known
+    ? { target: observed.node }
+    : { unknown: `${member} exits at every start, and kdr could not read its log: ${signals.why}` }
+}
 
-  const exitSignal = await readExitSignal(world, member).catch(errorMessage)
-  const logs = world.platform.commands.logs(member)
-  const unexplained = {
-    blocked: `${member} exits at every start, and its log does not say why`,
-    hint: `read its log: ${logs}`,
-  }
-  if (exitSignal === null) return unexplained
-  // A string is the reason why the log could not be read.
-  if (typeof exitSignal === 'string')
-    return { ...unexplained, blocked: `${member} exits at every start, and kdr could not read its log: ${exitSignal}` }
+/** Returns the line in which a ZooKeeper server says that it cannot read its data. */
+const findCorruptDataLine = ({ roles, signals }: ClusterNode): string | undefined =>
+  roles.includes('zookeeper') && signals.known
+    ? signals.value.find(({ kind }) => kind === 'corrupt-data')?.line.trim()
+    : undefined
 
-  const line = exitSignal.line.trim()
-  if (nodeInputs.failedQuorum.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data') {
-    const withLogs = await world.survey([...QUORUM_ASPECTS, 'signals'])
-    const cure = adviseCures(withLogs, compact([findNodeByName(withLogs, member)]))
-    return {
-      blocked: `${member} exits at every start: ${line}`,
-      hint: cure === null ? `repair the cause that its log shows (${logs}), then resume` : advise`${cure}. Then resume`,
-    }
-  }
+/** Builds the step that stops the run if a node has exited for a reason that kdr cannot repair. */
+const explainExit = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Step =>
+  inspect<{ readonly member: string }>({
+    id: 'explain-exit',
+    title: 'Find out why the node has exited',
+    why: 'Another start would fail in the same way, unless the cause is repaired.',
+    budget: { expected: seconds(3), deadline: minutes(15) },
+    resolve: async (world) => {
+      if (wasRepaired()) return { nothing: 'its damaged files were moved aside' }
+      const now = await surveyAfterElection(world)
+      const exited = resolveExitedNode(now, nodeInputs)
+      if (!('target' in exited)) return exited
+      const [node, { member }] = [exited.target, nodeInputs]
+      if (findCorruptDataLine(node) !== undefined) return { target: { member } }
 
+      const logs = world.platform.commands.logs(member)
+      const cause = findExitCause(node) ?? pickCauseSignal(valueForDisplay(node.signals, []))?.line ?? node.finalError
+      if (cause === undefined)
+        return {
+          blocked: `${member} exits at every start, and its log does not say why`,
+          hint: `read its log: ${logs}`,
+        }
+      const cure = adviseCures(now, [node])
+      return {
+        blocked: `${member} exits at every start: ${cause}`,
+        hint:
+          cure === null ? `repair the cause that its log shows (${logs}), then resume` : advise`${cure}. Then resume`,
+      }
+    },
+    isRoutine: () => true,
+    summary: ({ member }) => `${member} cannot read its data`,
+  })
+
+/** Returns a target only if the node cannot read its data, and moving that aside is a safe repair. */
+const resolveCorruptData = (now: Survey, nodeInputs: QuorumNodeInputs): StepResolution<CorruptDataTarget> => {
+  const exited = resolveExitedNode(now, nodeInputs)
+  if (!('target' in exited)) return exited
+  const [node, { member }] = [exited.target, nodeInputs]
+  const line = findCorruptDataLine(node)
+  if (line === undefined) return { nothing: `${member} did not fail on its data` }
+
+  const target = toQuorumNodeTarget(now, nodeInputs, null)
   const [refusal] = quorumWithoutNodeGuard.check(now, target)
   if (refusal !== undefined)
-    return explainUnreadableMajority(
-      await world.survey([...QUORUM_ASPECTS, 'signals']),
-      `${member} cannot read its data (${line}), and ${refusal.because}`,
-    )
+    return explainUnreadableMajority(now, `${member} cannot read its data (${line}), and ${refusal.because}`)
 
-  const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
+  const paths = node.volumes.map(({ path }) => `${path}/version-2`)
   // kdr cannot move the data while the node has a pod that Kubernetes keeps restarting.
-  if (observed.node.restartPolicy === 'always' && observed.uid !== null)
+  if (node.restartPolicy === 'always' && !isKnownAs(node.uid, null))
     return {
       blocked: `${member} cannot read its data: ${line}`,
       hint:
@@ -208,7 +220,7 @@ const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, '
     withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
 }
 
-const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => boolean): Step =>
+const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
   act<CorruptDataTarget>({
     id: 'set-data-aside',
     title: 'Move the unreadable data of the node aside',
@@ -219,8 +231,7 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs, wasRepaired: () => b
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(15) },
     guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
-    resolve: async (world) =>
-      wasRepaired() ? { nothing: 'its damaged files were moved aside' } : resolveExitCause(world, nodeInputs),
+    resolve: async (world) => resolveCorruptData(await surveyAfterElection(world), nodeInputs),
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
       changes: [
@@ -285,7 +296,8 @@ const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
   const files = repairControllerFiles(inputs, 'files-again')
   return compact([
     ...(files?.parts ?? []),
-    !isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs, () => files?.hasMoved() === true),
+    !isLateNode(inputs, inputs.member) && explainExit(inputs, () => files?.hasMoved() === true),
+    inputs.failedQuorum.valueOrNull()?.kind !== 'kraft' && moveCorruptDataAside(inputs),
     startQuorumNode(inputs, 'start-member-again'),
     waitForQuorumNode(inputs),
   ])

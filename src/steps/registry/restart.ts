@@ -21,6 +21,7 @@ import {
   type StepProgress,
   waitFor,
 } from '../../engine/step.ts'
+import { findExitCause } from '../../judgement/brokers/exit-cause.ts'
 import { disruptionBudgetGuard, noToolManagesNodeGuard } from '../../judgement/guards/platform.ts'
 import {
   noMemoryOnlySchemasGuard,
@@ -40,8 +41,9 @@ import {
   type RegistryRestartNeed,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
+import { findCure } from '../../judgement/starts/cures.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
-import { isKnownTrue, known, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import { isKnownTrue, known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, nameNextCommand, type Survey } from '../../model/survey.ts'
@@ -170,6 +172,14 @@ const listSilentUrls = ({ instances }: RegistryView): readonly string[] =>
 const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined =>
   view?.instances.find((instance) => instance.member === node)
 
+/** Adds why the instance has exited, if its log says so. Without a `name`, any instance counts. */
+const addExitCause = (now: Survey, detail: string, name?: string): string => {
+  const [cause] = valueForDisplay(now.members, [])
+    .filter((node) => (name === undefined ? node.roles.includes('schema-registry') : node.name === name))
+    .flatMap((node) => findExitCause(node) ?? [])
+  return cause === undefined ? detail : `${detail}: ${cause}`
+}
+
 /**
  * Returns the progress of a restart, which is done when a new process answers. If the pod was replaced under another
  * name, every instance must answer.
@@ -180,20 +190,21 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
   if (node === undefined && now.members.known && revives && view !== null) {
     return listSilentUrls(view).length === 0 && view.instances.length > 0
       ? { state: 'done', detail: `${name} was replaced; every instance answers` }
-      : { state: 'under-way', detail: `${name} is being replaced` }
+      : { state: 'under-way', detail: addExitCause(now, `${name} is being replaced`) }
   }
   if (node === undefined || !node.state.known || !node.uid.known)
     return { state: 'unknown', detail: `${name} could not be read` }
   // The uid identifies one start of a node. It is null in the target if the instance was not running.
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
   if (node.state.value === 'stopped') {
-    const detail = `${name} does not run`
+    const detail = addExitCause(now, `${name} does not run`, name)
+    const repair = findCure(now, node)
     return node.restartPolicy === 'never'
-      ? { state: 'not-started', detail, fatalReason: detail }
+      ? { state: 'not-started', detail, fatalReason: detail, ...(repair !== null && { repair }) }
       : { state: revives ? 'under-way' : 'not-started', detail }
   }
   if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
-    return { state: 'under-way', detail: `${name} runs and does not answer yet` }
+    return { state: 'under-way', detail: addExitCause(now, `${name} runs and does not answer yet`, name) }
   // The next instance may restart only when the advertised URLs can be read again.
   if (view?.identities.known !== true)
     return { state: 'under-way', detail: `${name} answers; its group is rebalancing` }
@@ -383,7 +394,7 @@ export const buildRestartStep = (
     raiseEffect: (target) => (listPossibleLosses(target) ? 'lose-data' : 'restart'),
     losses: listPossibleLosses,
     startsNode: ({ member }) => member,
-    aspects: ['members', 'partitions', 'registry', 'schemas'],
+    aspects: ['members', 'signals', 'partitions', 'registry', 'schemas'],
     preview: (target, commands) => {
       const { member, uid, because } = target
       return {

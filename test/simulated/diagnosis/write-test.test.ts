@@ -1,5 +1,6 @@
 // The write test with which `kdr recover` ends on a cluster that looks healthy.
 import { expect, it } from 'vitest'
+import { formatLog4jTime } from '../../../src/adapters/simulated/log-lines.ts'
 import type { ErrorCode } from '../../../src/error-codes.ts'
 import type { SchemaVersion } from '../../../src/model/schema-registry.ts'
 import { encodeSchemaRecord, encodeSchemaTombstone } from '../../../src/model/schemas/records.ts'
@@ -93,4 +94,18 @@ it('names a deleted schema only while records use it, also if a newer backup lac
   await remove('__kdr_orders-value')
   await run(0, 'backup create')
   expect(await run(5, 'recover')).toMatch(new RegExp(`records of __kdr_orders do not decode.*--backup ${backup}`))
+})
+
+it('does not say after a verified recovery that no write was tested', async () => {
+  const { cluster, run } = stage()
+  await cluster.faults.inject('kill-broker', { broker: 3 }, NO_ABORT)
+  const { platform } = cluster.ports
+  const readLog = platform.logs
+  const formatError = () => `${formatLog4jTime(cluster.ports.clock.now())} ERROR The key service refused`
+  platform.logs = async (...request) => [
+    ...(await readLog(...request)),
+    ...(request[0] === 'kafka1' ? [formatError(), formatError()] : []),
+  ]
+  const text = await run(0, 'recover --non-interactive --allow restart,change')
+  expect(text).toContain('see Clients above. To check the applications')
 })

@@ -20,11 +20,11 @@ import { createTestFolder } from '../../helpers/temp-folder.ts'
 const SNAPSHOT = '__cluster_metadata-0/00000000000000000000-0000000000.checkpoint'
 const SEGMENT = '__cluster_metadata-0/00000000000000000000.log'
 
-const writeDisk = (files: readonly string[]): string => {
+const writeDisk = (files: readonly string[], version = 1): string => {
   const root = createTestFolder('formatted with spaces')
   for (const file of ['meta.properties', ...files]) {
     mkdirSync(dirname(join(root, file)), { recursive: true })
-    writeFileSync(join(root, file), 'version=1\nnode.id=1\ncluster.id=abc\n')
+    writeFileSync(join(root, file), `version=${version}\nnode.id=1\ncluster.id=abc\n`)
   }
   return root
 }
@@ -32,7 +32,7 @@ const writeDisk = (files: readonly string[]): string => {
 type DiskReader = (
   path: string,
   roles: NodeRole[],
-) => Promise<Partial<Pick<DataDirStatus, 'state' | 'metadata'>> | undefined>
+) => Promise<Partial<Pick<DataDirStatus, 'state' | 'metadata' | 'zooKeeperFormat'>> | undefined>
 
 /** Stops at the first name that is enough, as the archive of a container does. */
 const earlyStoppingReader: DirectoryReader = {
@@ -111,3 +111,15 @@ it.each([
   }
   expect(await findVolumeData(reader)).toMatchObject([{ isUsed }])
 })
+
+it.each(Object.entries(READERS))(
+  'the reader of %s tells the disk of a ZooKeeper broker from others',
+  async (_, read) => {
+    const findFormat = async (version: number, ...files: string[]) =>
+      (await read(writeDisk(['orders-0/00000000000000000000.log', ...files], version), ['broker', 'controller']))
+        ?.zooKeeperFormat
+    expect(await findFormat(0)).toEqual({ mayHaveMetadataLog: false })
+    expect(await findFormat(0, SEGMENT)).toEqual({ mayHaveMetadataLog: true })
+    expect(await findFormat(1)).toBeUndefined()
+  },
+)

@@ -158,6 +158,7 @@ describe('the redaction of unknown secrets by pattern', () => {
   })
 
   it.each([
+    'RequestHeader(apiKey=ALTER_PARTITION,\n  apiVersion=3',
     'RequestHeader(apiKey=ALTER_PARTITION, apiVersion=3, clientId=2, correlationId=7)',
     'Error getting request for apiKey: METADATA, apiVersion: 13',
     '{"requestHeader":{"requestApiKey":1,"requestApiVersion":17}}',

@@ -30,6 +30,14 @@ describe('repeated errors in a broker log', () => {
     expect(findRepeatedErrors([...formatFetchError(0), ...rolls])).toEqual([])
   })
 
+  it('do not include the requests that reached a controller during an election', () => {
+    const lines = repeat(3, () => [
+      `${TIME} ERROR [ControllerApis nodeId=1] Unexpected error handling request RequestHeader(apiKey=ALTER_PARTITION)`,
+      'org.apache.kafka.common.errors.NotControllerException: The active controller appears to be node 2.',
+    ])
+    expect(findRepeatedErrors(lines)).toEqual([])
+  })
+
   it('do not include the warnings about settings that Kafka logs at every start', () => {
     const warning = `${TIME} WARN num.partitions is defined in the broker role. (kafka.server.KafkaConfig)`
     expect(findRepeatedErrors([warning, warning])).toEqual([])

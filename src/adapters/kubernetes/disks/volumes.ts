@@ -259,7 +259,7 @@ const getKafkaDiskStates = (
       if (disk === undefined) return []
       const listing = disk.readable ? { names: listDiskEntries(disk) } : { names: null, unread: 'kdr cannot list it' }
       // `own` says that the directory is a disk of its own. Only then does an empty directory prove a loss.
-      return [{ path, own: isDedicatedDisk(claim, snapshot), ...listing }]
+      return [{ path, own: isDedicatedDisk(claim, snapshot), metaVersion: disk.meta?.get('version'), ...listing }]
     })
     .sort((a, b) => mountsInLogDirOrder.indexOf(a.path) - mountsInLogDirOrder.indexOf(b.path))
 
@@ -350,7 +350,11 @@ const buildVolume = (
       ? known(null, 'a ZooKeeper disk has no cluster id')
       : getKafkaClusterId(disk, state, why, by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
-    ...omitUndefined({ metadata: kafkaState?.metadata, partitionFolders: kafkaState?.partitionFolders }),
+    ...omitUndefined({
+      metadata: kafkaState?.metadata,
+      partitionFolders: kafkaState?.partitionFolders,
+      zooKeeperFormat: kafkaState?.zooKeeperFormat,
+    }),
     backing,
   }
 }

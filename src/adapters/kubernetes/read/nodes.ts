@@ -305,6 +305,7 @@ const readNode = async (context: KubeNodeReadContext, entry: ExpectedPod): Promi
     addresses: listPodAddresses(getNetworkIdentity(entry, namespace), roles, container),
     volumes,
     ...findLocalDisks(entry, volumes, snapshot),
+    image: container?.image,
     configured: getContainerSettings(entry.declared ?? container, roles),
     ...getZooKeeperConnect(entry),
     owner,

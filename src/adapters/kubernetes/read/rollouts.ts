@@ -2,6 +2,7 @@
 // new revision, or a rollback has left it on the broken old one.
 
 import type { V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { unique } from '../../../collections.ts'
 import { shellLine } from '../../../model/advice.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { type NodeRollout, parsePodOrdinal } from '../../../model/node.ts'
@@ -109,6 +110,19 @@ const formatRollback = (
   }
 }
 
+const mapVariables = (pod: V1Pod): ReadonlyMap<string, string> =>
+  new Map(getMainContainer(pod)?.env?.map(({ name, ...source }) => [name, JSON.stringify(source)]))
+
+/** Compares the pod with one of another revision. Only names are returned, because values may be secrets. */
+const listChangedVariables = (pod: V1Pod, { metadata }: V1StatefulSet, pods: readonly V1Pod[]): readonly string[] => {
+  const earlier = pods.find(
+    (other) => getControllerRef(other.metadata)?.uid === metadata?.uid && getPodRevision(other) !== getPodRevision(pod),
+  )
+  if (earlier === undefined) return []
+  const [before, after] = [mapVariables(earlier), mapVariables(pod)]
+  return unique([...after.keys(), ...before.keys()]).filter((name) => before.get(name) !== after.get(name))
+}
+
 /** Reports a pod that fails on an old revision, or on the new one of an unfinished rollout. Otherwise returns null. */
 export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): NodeRollout | null => {
   const { pod, statefulSet } = entry
@@ -117,7 +131,9 @@ export const findPodRollout = (entry: StatefulSetPod, context: RolloutContext): 
   const failure = { revision, obstacle: findStartObstacle(pod) }
   if (revision === 'old')
     return { ...failure, command: shellLine(context.scope.kubectl(`delete pod ${getPodName(pod)}`)) }
-  return isRollingOut(statefulSet, context.pods) ? { ...failure, ...formatRollback(statefulSet, context) } : null
+  if (!isRollingOut(statefulSet, context.pods)) return null
+  const changedVariables = listChangedVariables(pod, statefulSet, context.pods)
+  return { ...failure, ...formatRollback(statefulSet, context), changedVariables }
 }
 
 /**

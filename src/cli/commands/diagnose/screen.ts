@@ -224,11 +224,12 @@ const formatChoices = ({ mirror, selection }: DiagnosisView, style: TextStyle, w
   })
 
 /** Returns the last line for a cluster whose servers need no repair. */
-const describeNextForClients = ({ diagnosis, clients, survey }: DiagnosisView): Message => {
+const describeNextForClients = ({ diagnosis, clients, survey, isVerified }: DiagnosisView): Message => {
   if (diagnosis.instead !== null) return advise`do the above, then run ${kdr('diagnose')}`
   if (diagnosis.storedData === 'unread') return adviseOnUnreadStore()
   const state = clients.findings.length === 0 ? 'nothing to repair' : 'see Clients above'
-  if (survey.writeTest === undefined) return advise`${state}. No write was tested; to test: ${kdr('recover')}`
+  if (survey.writeTest === undefined && !isVerified)
+    return advise`${state}. No write was tested; to test: ${kdr('recover')}`
   return advise`${state}. To check the applications: ${kdr('verify', 'application')}`
 }
 

@@ -272,7 +272,8 @@ const printEnding = (session: LoopSession, result: RecoveryLoopResult<ViewedStat
   if (loss && isLossFound(loss) && loss !== finished?.verdict?.loss)
     print(`Loss: ${formatLostRecords(loss) ?? 'not known'} (all runs together)`)
 
-  if (endsWithDiagnosis(result)) printLines(terminal, formatDiagnosis(state.view, style, terminal))
+  const isVerified = finished?.outcome === 'recovered'
+  if (endsWithDiagnosis(result)) printLines(terminal, formatDiagnosis({ ...state.view, isVerified }, style, terminal))
   else if (wasUseless) print(describeState(state), ...adviseAfterUselessRun(state))
   else printRunAdvice(session)
 }

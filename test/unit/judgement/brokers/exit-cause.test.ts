@@ -123,10 +123,10 @@ it.each([
   {
     lines: [FATAL, 'software.amazon.awssdk.services.kms.model.AccessDeniedException: User is not authorized'],
     quote: 'User is not authorized',
-    advice: /^repair the cause/,
+    advice: /^undo the last change.*repair the cause/,
   },
   { lines: [FATAL, `${NO_LEVEL} 30`], quote: 'level 30', advice: /older than the cluster's metadata/ },
-  { lines: [FATAL, `${NO_LEVEL} 1.`], quote: 'level 1.', advice: /^repair the cause/ },
+  { lines: [FATAL, `${NO_LEVEL} 1.`], quote: 'level 1.', advice: /^undo the last change.*repair the cause/ },
   {
     lines: [
       FATAL,
@@ -136,7 +136,11 @@ it.each([
     quote: 'Cannot assign requested address',
     advice: /setting listeners, or/,
   },
-  { lines: [FATAL, `${BIND_FAILED}: Permission denied.`], quote: 'Permission denied', advice: /^repair the cause/ },
+  {
+    lines: [FATAL, `${BIND_FAILED}: Permission denied.`],
+    quote: 'Permission denied',
+    advice: /^undo the last change.*repair the cause/,
+  },
   {
     lines: [
       FATAL,
@@ -156,12 +160,12 @@ it.each([
       'java.lang.NullPointerException',
     ],
     quote: UNKNOWN_ERROR,
-    advice: /^repair the cause/,
+    advice: /^undo the last change.*repair the cause/,
   },
   {
     lines: ['Error occurred during initialization of VM', 'Too small maximum heap'],
     quote: 'Too small maximum heap',
-    advice: /^repair the cause/,
+    advice: /^undo the last change.*repair the cause/,
   },
 ])('quotes the root cause $quote once, and asks whether it was repaired', ({ lines, quote, advice }) => {
   const survey = crash(makeHealthySurvey(), [2], exitWith(lines))

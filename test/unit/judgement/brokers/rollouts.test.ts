@@ -140,3 +140,20 @@ it("prints Helm's history and a rollback to a chosen revision, each on one line 
   expect(lines).toContain(`helm -n kafka --kube-context ${context} history orders`)
   expect(lines).toContain(`helm -n kafka --kube-context ${context} rollback orders REVISION`)
 })
+
+it('names the variables that a rollout has changed, without their values', () => {
+  const statefulSet = {
+    ...makeStatefulSet(),
+    status: { replicas: 3, observedGeneration: 42, currentRevision: 'good', updateRevision: 'bad' },
+  }
+  const buildPod = (revision: string) => {
+    const pod = makePod({ labels: { 'controller-revision-hash': revision }, ready: false, status: CRASHING })
+    const env = [
+      { name: 'SAME', value: '1' },
+      { name: 'KAFKA_OPTS', value: revision },
+    ]
+    return { ...pod, spec: { containers: pod.spec?.containers.map((each) => ({ ...each, env })) ?? [] } }
+  }
+  const rollout = findPodRollout({ pod: buildPod('bad'), statefulSet }, { ...CONTEXT, pods: [buildPod('good')] })
+  expect(spellCommands(diagnoseCluster(crash([3], rollout)).instead)).toContain('(the rollout has changed KAFKA_OPTS;')
+})

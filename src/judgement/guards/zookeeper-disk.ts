@@ -1,0 +1,16 @@
+// The guard against a KRaft controller on the disk of a ZooKeeper broker. It runs before every start, and cannot be
+// forced. starts/zookeeper-disk.ts says what proves such a disk.
+import type { Guard } from '../../engine/step.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { buildRefusal } from '../findings.ts'
+import { findKraftObstacle } from '../starts/zookeeper-disk.ts'
+import { defineGuard, type Refusals } from './define.ts'
+
+export const checkZooKeeperDisk = (now: Survey, { member }: { readonly member: string }): Refusals => {
+  const node = findNodeByName(now, member)
+  const obstacle = node === undefined ? null : findKraftObstacle(now, node)
+  return obstacle && buildRefusal('CLUSTER', obstacle.because, [member], obstacle.cure)
+}
+
+export const zooKeeperDiskGuard = <T extends { readonly member: string }>(): Guard<T> =>
+  defineGuard({ name: 'CLUSTER', needs: ['members'], check: checkZooKeeperDisk })

@@ -9,6 +9,7 @@ import {
   walkBatches,
 } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import { GAP_REASONS } from '../format/stored-reasons.ts'
 
 interface BatchDamage {
   readonly from: bigint
@@ -22,7 +23,7 @@ interface ValidatedBatches {
   readonly damage: BatchDamage | null
 }
 
-const OLD_FORMAT_REASON = 'undecodable: stored in the message format of Kafka 0.10 or older'
+const OLD_FORMAT_REASON = `${GAP_REASONS.undecodable}: stored in the message format of Kafka 0.10 or older`
 
 /**
  * Skips the messages in the format of Kafka 0.10 or older that begin at byte `at`, and returns the offset after them.
@@ -41,10 +42,10 @@ const findOffsetAfterOldFormat = (bytes: Buffer, at: number): bigint | null => {
 }
 
 const findBatchProblem = (batch: BatchView, minOffset: bigint, highWatermark: bigint): string | null => {
-  if (!hasValidBatchCrc(batch.bytes)) return 'undecodable: the checksum of the batch does not hold'
+  if (!hasValidBatchCrc(batch.bytes)) return `${GAP_REASONS.undecodable}: the checksum of the batch does not hold`
   // A batch's checksum does not cover its base offset and its length, so the offsets need a check of their own.
   if (batch.lastOffset < minOffset || batch.lastOffset >= highWatermark)
-    return `undecodable: the batch says that it ends at offset ${batch.lastOffset}`
+    return `${GAP_REASONS.undecodable}: the batch says that it ends at offset ${batch.lastOffset}`
   return null
 }
 
@@ -80,7 +81,7 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
         valid,
         damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, validBytes), why: OLD_FORMAT_REASON },
       }
-    return { valid, damage: { from: minOffset, next: null, why: `undecodable: ${errorMessage(error)}` } }
+    return { valid, damage: { from: minOffset, next: null, why: `${GAP_REASONS.undecodable}: ${errorMessage(error)}` } }
   }
 
   // The damaged batch is the last one in this answer, so only its own header says where it ends.

@@ -9,6 +9,7 @@ import { type Known, unknown } from '../../model/known.ts'
 import type { ConfigValues } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import type { ShareGroupBackup, TopicBackup } from '../format/manifest.ts'
+import { encodeMetadataLack, type MetadataReason } from '../format/stored-reasons.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
 type MetadataPorts = Pick<CreateBackupPorts, 'backup' | 'kafka' | 'schemas' | 'deployment' | 'runningServices'>
@@ -31,8 +32,7 @@ const toTopicBackup = (
   configs: Known<ConfigValues> | undefined,
   incomplete: string[],
 ): TopicBackup => {
-  if (configs?.known !== true)
-    incomplete.push(`kdr could not read the settings of ${name}: ${configs?.why ?? 'no answer'}`)
+  if (configs?.known !== true) incomplete.push(encodeMetadataLack('settings', configs?.why ?? 'no answer', name))
   return {
     name,
     id,
@@ -67,8 +67,7 @@ const readInheritedSettings = async (
   const problems = new Set<string>()
   for (const { key, topic } of heirs) {
     const answer = typeof answers === 'string' ? unknown(answers, 'DescribeConfigs') : answers.get(topic)
-    if (answer?.known !== true)
-      problems.add(`kdr could not read the settings that ${topic} inherits: ${answer?.why ?? 'no answer'}`)
+    if (answer?.known !== true) problems.add(encodeMetadataLack('inheritedSettings', answer?.why ?? 'no answer', topic))
     const value = answer?.known === true ? answer.value.get(key) : null
     if (typeof value === 'string') values[key] = value
   }
@@ -88,13 +87,13 @@ const readShareGroups = async (
   signal: AbortSignal,
 ): Promise<readonly ShareGroupBackup[]> => {
   const onFailure = unlessAborted(signal, (error) => {
-    incomplete.push(`kdr could not read the share groups: ${errorMessage(error)}`)
+    incomplete.push(encodeMetadataLack('shareGroups', errorMessage(error)))
     return []
   })
   const kept = new Set(topics.map(({ name }) => name))
   return [...(await backup.shareGroupOffsets(signal).catch(onFailure))].flatMap(([group, read]) => {
     if (!read.known) {
-      incomplete.push(`kdr could not read the offsets of share group ${group}: ${read.why}`)
+      incomplete.push(encodeMetadataLack('shareGroup', read.why, group))
       return []
     }
     const offsets = read.value.filter(({ topic }) => kept.has(topic))
@@ -109,11 +108,11 @@ const unlessEmpty = <T extends object>(items: T): T | undefined => (Object.keys(
 const readSchemas = async ({ schemas }: MetadataPorts, incomplete: string[], signal: AbortSignal): Promise<unknown> => {
   try {
     const exported = await schemas(signal)
-    for (const what of exported?.missing ?? []) incomplete.push(`schemas: ${what}`)
+    for (const what of exported?.missing ?? []) incomplete.push(encodeMetadataLack('someSchemas', what))
     return exported?.content ?? null
   } catch (error) {
     signal.throwIfAborted()
-    incomplete.push(`kdr could not read the schemas: ${errorMessage(error)}`)
+    incomplete.push(encodeMetadataLack('schemas', errorMessage(error)))
     return null
   }
 }
@@ -147,9 +146,9 @@ export const captureClusterMetadata = async (
       backup.features(signal).catch(asUnknown('ApiVersions')),
     ])
 
-  const valuesOrReport = <T>(what: string, read: Known<readonly T[]>, problems = incomplete): readonly T[] => {
+  const valuesOrReport = <T>(what: MetadataReason, read: Known<readonly T[]>, problems = incomplete): readonly T[] => {
     if (read.known) return read.value
-    problems.push(`kdr could not read ${what}: ${read.why}`)
+    problems.push(encodeMetadataLack(what, read.why))
     return []
   }
 
@@ -158,18 +157,18 @@ export const captureClusterMetadata = async (
   return {
     topics: described,
     // The fence of a running restore is temporary, so its ACLs are not backed up.
-    acls: omitFenceAcls(valuesOrReport('ACLs', acls, accessProblems)),
+    acls: omitFenceAcls(valuesOrReport('acls', acls, accessProblems)),
     quotas: valuesOrReport('quotas', quotas, accessProblems),
-    scramUsers: valuesOrReport('SCRAM users', users, accessProblems),
-    brokerSettings: valuesOrReport('the settings of the brokers', settings),
+    scramUsers: valuesOrReport('scramUsers', users, accessProblems),
+    brokerSettings: valuesOrReport('brokerSettings', settings),
     schemas,
     ...omitUndefined({
       inheritedSettings: unlessEmpty(
         await readInheritedSettings(ports, [...described, ...excludedTopics], incomplete, signal),
       ),
       shareGroups: unlessEmpty(shareGroups),
-      clientSettings: unlessEmpty(valuesOrReport('the settings of groups and client metrics', clientSettings)),
-      delegationTokens: unlessEmpty(valuesOrReport('delegation tokens', tokens)),
+      clientSettings: unlessEmpty(valuesOrReport('clientSettings', clientSettings)),
+      delegationTokens: unlessEmpty(valuesOrReport('delegationTokens', tokens)),
       excludedTopics: unlessEmpty(excludedTopics),
       // A restore only compares the feature levels with those of its target, so a backup without them is still
       // complete.

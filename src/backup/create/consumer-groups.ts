@@ -20,6 +20,7 @@ import {
   PackedRows,
   packOffsets,
 } from '../format/packed-rows.ts'
+import { encodeMetadataLack } from '../format/stored-reasons.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
 
@@ -193,7 +194,7 @@ const readGroupsOneByOne = async (
   const found = await mapConcurrently(await backup.groupNames(signal), GROUP_READ_CONCURRENCY, (id) =>
     backup.groupOffsets([id], signal).catch((error: unknown) => {
       signal.throwIfAborted()
-      incomplete.push(`kdr could not read the offsets of group ${id}: ${errorMessage(error)}`)
+      incomplete.push(encodeMetadataLack('group', errorMessage(error), id))
       return []
     }),
   )
@@ -212,7 +213,7 @@ export const readGroupsForBackup = async (
 ): Promise<readonly GroupOffsets[]> => {
   const readAll = () => ports.backup.groupOffsets(null, signal)
   const readSome = (error: KdrError) => {
-    incomplete.push(`consumer groups or their offsets may be missing: ${errorMessage(error)}`)
+    incomplete.push(encodeMetadataLack('groups', errorMessage(error)))
     return readGroupsOneByOne(ports, incomplete, signal).catch(onKdrError(signal, () => []))
   }
 

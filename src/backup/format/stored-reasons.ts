@@ -1,6 +1,5 @@
-// Turns the reasons in a backup's manifest into codes, for example the reason for a gap. A manifest stores these
-// reasons only as sentences. Released versions of kdr read the sentences, so they must not change. All other code
-// decides by the codes.
+// The reasons in a backup's manifest that code decides by, for example the reason for a gap. A manifest stores them only
+// as sentences, which released versions of kdr read, so they must not change. All other code writes and reads codes.
 
 /** The words with which the reason of each kind of gap begins. */
 export const GAP_REASONS = {
@@ -58,9 +57,8 @@ export const withoutArchiveName = <Gap extends StoredReason>(gap: Gap): Gap => (
  */
 export const decodeIncomplete = (why: string): 'loading' | 'unread-groups' | 'other' => {
   if (why.includes(LOADING_REASON)) return 'loading'
-  return /^consumer groups or|read the offsets of (?:share )?group |read the share groups/.test(why)
-    ? 'unread-groups'
-    : 'other'
+  const part = decodeMetadataLack(why)?.part
+  return part === 'groups' || part === 'shareGroups' ? 'unread-groups' : 'other'
 }
 
 /** Returns whether a topic was read again because of a truncation. It is false if kdr only suspected one. */
@@ -68,22 +66,37 @@ export const isTruncationRestart = ({ why }: StoredReason): boolean =>
   // The reason begins with the name of the partition.
   why.replace(/^\S+ /, '').startsWith(TRUNCATED_REASON)
 
-/** The reasons in `incomplete` that cost no record, by the part of the metadata that is missing. */
+/**
+ * The reasons in `incomplete` that cost no record: the part of the metadata that is missing, and the words before the
+ * cause. With TOPIC or GROUP, the part is missing only for that one. SAMPLE is a topic that kdr has asked for all.
+ */
 const METADATA_REASONS = {
-  settings: /^kdr could not read the settings of (\S+): /,
-  inheritedSettings: /^kdr could not read the settings that \S+ inherits: /,
-  acls: /^kdr could not read ACLs: /,
-  quotas: /^kdr could not read quotas: /,
-  scramUsers: /^kdr could not read SCRAM users: /,
-  brokerSettings: /^kdr could not read the settings of the brokers: /,
-  clientSettings: /^kdr could not read the settings of groups and client metrics: /,
-  delegationTokens: /^kdr could not read delegation tokens: /,
-  schemas: /^(?:kdr could not read the )?schemas: /,
-  groups: /^(?:consumer groups or their offsets may be missing|kdr could not read the offsets of group (.*?)): /,
-  shareGroups: /^kdr could not read the (?:share groups|offsets of share group (.*?)): /,
+  settings: ['settings', 'kdr could not read the settings of TOPIC'],
+  inheritedSettings: ['inheritedSettings', 'kdr could not read the settings that SAMPLE inherits'],
+  acls: ['acls', 'kdr could not read ACLs'],
+  quotas: ['quotas', 'kdr could not read quotas'],
+  scramUsers: ['scramUsers', 'kdr could not read SCRAM users'],
+  brokerSettings: ['brokerSettings', 'kdr could not read the settings of the brokers'],
+  clientSettings: ['clientSettings', 'kdr could not read the settings of groups and client metrics'],
+  delegationTokens: ['delegationTokens', 'kdr could not read delegation tokens'],
+  schemas: ['schemas', 'kdr could not read the schemas'],
+  someSchemas: ['schemas', 'schemas'],
+  groups: ['groups', 'consumer groups or their offsets may be missing'],
+  group: ['groups', 'kdr could not read the offsets of group GROUP'],
+  shareGroups: ['shareGroups', 'kdr could not read the share groups'],
+  shareGroup: ['shareGroups', 'kdr could not read the offsets of share group GROUP'],
 } as const
 
-export type MetadataPart = keyof typeof METADATA_REASONS
+export type MetadataReason = keyof typeof METADATA_REASONS
+export type MetadataPart = (typeof METADATA_REASONS)[MetadataReason][0]
+
+const METADATA_PATTERNS = Object.values(METADATA_REASONS).map(([part, words]) => {
+  const source = words.replace('TOPIC', '(\\S+)').replace('SAMPLE', '\\S+').replace('GROUP', '(.*?)')
+  return [part, new RegExp(`^${source}: `, 's')] as const
+})
+
+export const encodeMetadataLack = (reason: MetadataReason, cause: string, name = ''): string =>
+  `${METADATA_REASONS[reason][1].replace(/TOPIC|SAMPLE|GROUP/, () => name)}: ${cause}`
 
 export interface MetadataLack {
   readonly part: MetadataPart
@@ -93,9 +106,9 @@ export interface MetadataLack {
 
 /** Returns the metadata that a reason in `incomplete` stands for, or null if the backup may lack records. */
 export const decodeMetadataLack = (why: string): MetadataLack | null => {
-  for (const [part, pattern] of Object.entries(METADATA_REASONS)) {
+  for (const [part, pattern] of METADATA_PATTERNS) {
     const found = pattern.exec(why)
-    if (found !== null) return { part: part as MetadataPart, name: found[1] }
+    if (found !== null) return { part, name: found[1] }
   }
   return null
 }

@@ -40,6 +40,8 @@ export interface UnknownValue {
   readonly by: ValueSource
   readonly hint?: Message
   readonly code?: UnknownCode
+  /** Set if Kafka has denied the request for lack of an ACL. */
+  readonly isDenied?: true
 }
 
 export type Known<T> = KnownValue<T> | UnknownValue
@@ -58,6 +60,9 @@ export const unknownBecause = (code: UnknownCode, why: string, by: ValueSource):
 
 export const isUnknownBecause = (observed: Known<unknown>, code: UnknownCode): boolean =>
   !observed.known && observed.code === code
+
+export const isDenied = (observed: Known<unknown>): observed is UnknownValue & { isDenied: true } =>
+  !observed.known && observed.isDenied === true
 
 const PASSING_CODES: readonly (UnknownCode | undefined)[] = [undefined, 'timeout', 'login-failed', 'no-quorum-leader']
 
@@ -80,16 +85,16 @@ const REFUSAL_CODES: readonly ErrorCode[] = [
 
 /** Fails a read because one of its parts is unknown. It keeps that part's code, which says whether waiting can help. */
 export class UnreadPartError extends Error {
-  readonly unknownCode: UnknownCode | undefined
+  readonly unread: UnknownValue
 
-  constructor(part: string, { why, code }: UnknownValue) {
-    super(`${part}: ${why}`)
-    this.unknownCode = code
+  constructor(part: string, unread: UnknownValue) {
+    super(`${part}: ${unread.why}`)
+    this.unread = unread
   }
 }
 
 export const toUnknownCode = (error: unknown): UnknownCode | undefined => {
-  if (error instanceof UnreadPartError) return error.unknownCode
+  if (error instanceof UnreadPartError) return error.unread.code
   if (hasCode(error, 'api-not-offered', 'no-platform')) return 'not-offered'
   if (hasCode(error, 'no-quorum-leader')) return 'no-quorum-leader'
   if (hasCode(error, 'login-failed')) return 'login-failed'
@@ -106,6 +111,7 @@ export const unknownAfter = (error: unknown, by: ValueSource, hint?: Message): K
   why: errorMessage(error),
   by,
   ...omitUndefined({ hint, code: toUnknownCode(error) }),
+  ...((error instanceof UnreadPartError ? error.unread.isDenied : isAuthorizationError(error)) && { isDenied: true }),
 })
 
 /** Returns the result of a read, or its error as an unknown value. Rejects only with the reason of an aborted signal. */

@@ -9,6 +9,7 @@ import { parseJsonObject } from '../collections.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 import { nameBrokers } from '../model/broker-names.ts'
 import {
+  isDenied,
   isKnownTrue,
   type Known,
   known,
@@ -211,7 +212,8 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   if (hidden !== null) {
     const why = `topics may be hidden: ${hidden}`
     const isTransient = mayStillCome(metadata.value.complete) || (zookeeper !== null && mayStillCome(zookeeper.topics))
-    return isTransient ? unknown(why, by) : unknownBecause('hidden-topics', why, by)
+    if (isTransient) return unknown(why, by)
+    return { ...unknownBecause('hidden-topics', why, by), ...(isDenied(metadata.value.complete) && { isDenied: true }) }
   }
   if (zookeeper === null) return known(metadata.value.partitions, by)
   const table = metadata.value.partitions.map((row) => applyZnodeState(row, zookeeper.persisted))

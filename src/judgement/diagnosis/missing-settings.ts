@@ -2,10 +2,9 @@
 // Without this, the diagnosis would begin with the first fact that its rules happen to need.
 
 import { advise, getReferral, type Message } from '../../model/advice.ts'
-import { isUnknownBecause } from '../../model/known.ts'
+import { isDenied, isUnknownBecause } from '../../model/known.ts'
 import { type Diagnosis, isQuorumHidden, type Survey, withDiagnosisReason } from '../../model/survey.ts'
 import type { DiagnosisFacts } from './rules.ts'
-import { KAFKA_DENIAL_PATTERN } from './unknown.ts'
 
 const PLATFORM_SETTINGS = '--namespace, --project or the key platform'
 
@@ -34,7 +33,7 @@ export const explainMissingSetting = (diagnosis: Diagnosis, { survey, status }: 
   if (undecided === undefined || !lacksPlatform(survey) || isQuorumHidden(survey)) return diagnosis
   const quorum = survey.coordination.known ? survey.coordination.value.quorum : survey.coordination
   // A platform would not help a login that may not see the quorum.
-  if (!quorum.known && KAFKA_DENIAL_PATTERN.test(quorum.why)) return diagnosis
+  if (isDenied(quorum)) return diagnosis
   const question = quorum.known ? undecided.because : `not known: the quorum: ${quorum.why}`
   return {
     ...withDiagnosisReason(diagnosis, `kdr lacks ${PLATFORM_SETTINGS}, so it cannot see which nodes run; ${question}`),

@@ -3,16 +3,8 @@
 
 import { compact, groupBy } from '../../collections.ts'
 import { adviseLogin } from '../../model/acl-advice.ts'
-import {
-  advise,
-  adviseDoctor,
-  adviseLongerTimeout,
-  kdr,
-  kdrNext,
-  type Message,
-  spellCommands,
-} from '../../model/advice.ts'
-import { isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
+import { advise, adviseDoctor, adviseLongerTimeout, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { isDenied, isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
 import { getZooKeeperView } from '../survey-views.ts'
@@ -35,29 +27,21 @@ const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because
 const adviseWithoutNodes = (): Message =>
   advise`check the namespace and the labels with ${kdr('doctor')}. If the cluster is lost: ${kdr('recover', 'complete-loss')}`
 
-/** Matches Kafka's own name for a missing ACL, which the reason of a denied request quotes. */
-export const KAFKA_DENIAL_PATTERN = /\b[A-Z_]+_AUTHORIZATION_FAILED\b/
+const adviseOnDenial = ({ isAnonymous, target }: Survey): Message =>
+  isAnonymous
+    ? adviseLogin(target.platform)
+    : advise`ask an administrator for the missing ACLs: ${kdr('doctor')} prints the commands`
 
 /**
  * Rewrites an `unknown` diagnosis to name missing ACLs as its cause, if Kafka has denied one of kdr's requests.
  * Otherwise the diagnosis would only name the first fact that kdr could not read, and not the reason.
  */
-export const explainDenial = (
-  diagnosis: Diagnosis,
-  { coordination, partitions, isAnonymous, target }: Survey,
-): Diagnosis => {
-  const quorum = coordination.known ? coordination.value.quorum : coordination
-  const because = spellCommands(diagnosis.because)
-  const reasons = [because, ...[quorum, partitions].map((each) => (each.known ? '' : each.why))]
-  const [denial] = KAFKA_DENIAL_PATTERN.exec(reasons.join(' ')) ?? []
-  if (denial === undefined) return diagnosis
-  return {
-    ...diagnosis,
-    because: because.includes(denial) ? diagnosis.because : `kdr lacks the permissions to see this cluster (${denial})`,
-    instead: isAnonymous
-      ? adviseLogin(target.platform)
-      : advise`ask an administrator for the missing ACLs: ${kdr('doctor')} prints the commands`,
-  }
+export const explainDenial = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
+  const { coordination, partitions } = survey
+  const denied = [coordination.known ? coordination.value.quorum : coordination, partitions].find(isDenied)
+  if (denied === undefined) return diagnosis
+  const because = `kdr lacks the permissions to see this cluster (${denied.why})`
+  return { ...diagnosis, because, instead: adviseOnDenial(survey) }
 }
 
 /** Builds a diagnosis with the verdict `unknown`. By default it advises how to get the missing information. */
@@ -163,9 +147,9 @@ const findAccessHint = (survey: Survey): Message => {
   const hint = readings.flatMap((each) => (each.known ? [] : [each.hint])).find((each) => each !== undefined)
   const needsTime = mayBeElecting(survey) || readings.some((each) => isUnknownBecause(each, 'timeout'))
   if (hint !== undefined || needsTime) return hint ?? adviseLongerTimeout()
-  return [...readings, ...listFurtherReadings(survey)].some(isFailedRead) || hasUnreachedBroker(survey)
-    ? adviseDoctor()
-    : adviseSecondLook()
+  const all = [...readings, ...listFurtherReadings(survey)]
+  if (all.some(isDenied)) return adviseOnDenial(survey)
+  return all.some(isFailedRead) || hasUnreachedBroker(survey) ? adviseDoctor() : adviseSecondLook()
 }
 
 /** Returns why kdr cannot judge anything, or null if it can. */

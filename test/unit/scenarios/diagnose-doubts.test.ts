@@ -1,8 +1,9 @@
 // The advice of an `unknown` diagnosis: `kdr doctor` only after a failed read, and otherwise what settles the doubt.
 import { describe, expect, it } from 'vitest'
+import { kafkaResponseError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import { checkQuorumVisible, checkTopicsVisible } from '../../../src/cli/commands/doctor/cluster.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
-import { unknown, unknownBecause } from '../../../src/model/known.ts'
+import { type UnknownValue, UnreadPartError, unknown, unknownAfter, unknownBecause } from '../../../src/model/known.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { valueOr } from '../../helpers/facts.ts'
@@ -75,9 +76,17 @@ describe('with only the addresses of brokers', () => {
   })
 
   it('the diagnosis blames the permissions, and not the platform, if Kafka denies kdr the quorum', () => {
-    const quorum = unknown('CLUSTER_AUTHORIZATION_FAILED', 'test')
+    const quorum = unknownAfter(kafkaResponseError('DescribeQuorum', 31), 'test')
     const { because } = diagnose(withoutPlatform(changeQuorum(makeHealthySurvey('kraft'), { quorum })))
     expect(because).toMatch(/^kdr lacks the permissions/)
+  })
+
+  it('the diagnosis asks for ACLs if Kafka denies a part of a read, but not if a text only quotes a denial', () => {
+    const denied = unknownAfter(kafkaResponseError(null, 29), 'test') as UnknownValue
+    const adviseAfter = (error: Error) =>
+      diagnose({ ...makeHealthySurvey('kraft'), transactions: unknownAfter(error, 'test') }).advice
+    expect(adviseAfter(new UnreadPartError('pay-0', denied))).toContain('missing ACLs')
+    expect(adviseAfter(new Error('LOGIN_AUTHORIZATION_FAILED-0: no answer'))).not.toContain('missing ACLs')
   })
 
   it('kdr doctor names the key, and asks for another login only if Kafka hides topics', () => {

@@ -5,12 +5,12 @@ import { type Known, known, unknown } from '../../../model/known.ts'
 import type { LogDir } from '../../../model/survey.ts'
 import type { BrokerPing, BrokerServerInfo } from '../../../ports/kafka.ts'
 import { type ClusterClient, formatBrokerEndpoint, PING_LANE } from '../connection/cluster.ts'
-import { readOrUnknown } from '../connection/failures.ts'
+import { readOrUnknown, unknownKafkaError } from '../connection/failures.ts'
 import type { ApiVersionRanges } from '../connection/kafkajs.ts'
 import { lacksCredentials, WrongListenerError } from '../connection/sasl.ts'
 import { Metadata } from '../messages/metadata.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
-import { formatKafkaError, getKafkaErrorName } from '../protocol/error-codes.ts'
+import { getKafkaErrorName } from '../protocol/error-codes.ts'
 
 /**
  * Turns the error of a ping into its result. A broker that refuses the login is `ready`, because it has answered
@@ -108,7 +108,7 @@ const readBrokerLogDirs = (
 ): Promise<Known<readonly LogDir[]>> =>
   readOrUnknown(`DescribeLogDirs from ${endpoint}`, signal, async (by) => {
     const { error, dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'none', signal)
-    if (error !== 0) return unknown(formatKafkaError(error), by)
+    if (error !== 0) return unknownKafkaError(error, by)
     const rows = dirs.map((dir) => ({
       path: dir.path,
       error: dir.error === 0 ? null : getKafkaErrorName(dir.error),

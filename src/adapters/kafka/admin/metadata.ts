@@ -24,7 +24,7 @@ import {
   type RequestLane,
   type SourcedMetadata,
 } from '../connection/cluster.ts'
-import { readOrUnknown } from '../connection/failures.ts'
+import { readOrUnknown, unknownKafkaError } from '../connection/failures.ts'
 import { DescribeConfigs, DescribeTopicPolicies, type TopicPoliciesResult } from '../messages/configs.ts'
 import {
   DescribeTopicPartitions,
@@ -173,7 +173,8 @@ const proveNoTopicHidden = (
       if (onDisks.known) return onDisks
       const { lacking } = await readCapabilities(cluster, signal)
       // DescribeAcls and DescribeLogDirs need the same permission.
-      const refusal = getKafkaErrorName(error) === 'CLUSTER_AUTHORIZATION_FAILED' && { code: 'refused' as const }
+      const refusal =
+        getKafkaErrorName(error) === 'CLUSTER_AUTHORIZATION_FAILED' && ({ code: 'refused', isDenied: true } as const)
       // Go on to the sample names only if the cluster shows its disks to no client. If kdr merely lacks the permission
       // for the disks or the ACLs, nothing is proved.
       if (lacking.logDirs === undefined) return { ...onDisks, ...refusal }
@@ -222,7 +223,8 @@ const unknownPolicies = (why: string, source: string): TopicPolicies => ({
 })
 
 const parsePolicies = (answer: TopicPoliciesResult, source: string, minIsrCapped: boolean): TopicPolicies => {
-  if (answer.error !== 0) return unknownPolicies(formatKafkaError(answer.error, answer.message), source)
+  const unread = answer.error !== 0 && unknownKafkaError(answer.error, source, answer.message)
+  if (unread) return { minIsr: unread, uncleanElection: unread, cleanupPolicy: unread }
   const minIsr = Number(answer.values.get(MIN_ISR_KEY) ?? Number.NaN)
   const unclean = answer.values.get(UNCLEAN_ELECTION_KEY)
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)

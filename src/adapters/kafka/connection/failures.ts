@@ -1,6 +1,6 @@
 // Helpers for requests that may fail. They turn a failure into an unknown value, or collect the failures of several
 // brokers.
-import { errorMessage, unlessAborted } from '../../../errors.ts'
+import { errorMessage, isAuthorizationError, unlessAborted } from '../../../errors.ts'
 import { type Known, known, unknownAfter } from '../../../model/known.ts'
 import type { Millis } from '../../../units.ts'
 import { kafkaResponseError } from '../protocol/error-codes.ts'
@@ -20,6 +20,12 @@ export const readOrUnknown = <T>(
 /** Returns `value` as known if the response has no error, and otherwise an unknown value with Kafka's error. */
 export const knownUnlessRefused = <T>({ error, message }: ResponseStatus, value: T, by: string): Known<T> =>
   error === 0 ? known(value, by) : unknownAfter(kafkaResponseError(null, error, message), by)
+
+/** Returns Kafka's error as an unknown value that may still come, as while new ACLs reach the brokers. */
+export const unknownKafkaError = (error: number, by: string, message: string | null = null): Known<never> => {
+  const failure = kafkaResponseError(null, error, message)
+  return { known: false, why: failure.message, by, ...(isAuthorizationError(failure) && { isDenied: true }) }
+}
 
 export const joinErrorMessages = (errors: readonly unknown[]): string => errors.map(errorMessage).join('; ')
 

@@ -145,19 +145,19 @@ describe.each(['3.5', '4'])('logs that begin at different offsets, on Kafka %s',
     expect(leaders).toEqual(ORDINARY.map(() => 2))
   })
 
-  it('names the repair of a broker that was restarted without its oldest segments, and elects it only afterwards', async () => {
+  it('repairs a broker that was restarted without its oldest segments, and elects it only afterwards', async () => {
     await fillTopic('restarted')
     await kill(2)
     await waitForUnregistered(2)
     removeOldSegments(2, 'restarted')
     await start(2)
 
-    const refused = await lab.sandbox.kdr(['recover', '--cluster', name, ...grantRecovery(name)])
-    expect(refused.code).not.toBe(0)
-    expect(flattenOutput(refused)).toMatch(
-      /broker 2 lacks the oldest 3 records of restarted-0.*single-broker --broker 2/,
+    const diagnosed = await lab.sandbox.kdr(['diagnose', '--check', '--cluster', name])
+    expect(diagnosed.code).toBe(1)
+    expect(flattenOutput(diagnosed)).toMatch(
+      /at-risk.*broker 2 lacks the oldest 3 records of restarted-0.*single-broker --broker 2/,
     )
-    await recover('single-broker', '--broker', '2')
+    await recover()
     expect(await readStarts('restarted')).toEqual([0, 0, 0])
   })
 

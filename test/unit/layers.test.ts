@@ -107,6 +107,13 @@ describe('the source', () => {
     expect(users).toEqual([])
   })
 
+  it('decides by the recovery of a diagnosis, and sets its words only from it', () => {
+    const byWords = /\bnext\[\d|\bnext\.(includes|indexOf|slice)\(|\bnext: \[/
+    const users = files.filter((file) => byWords.test(readFileSync(path.join(SRC, file), 'utf8')))
+    // The commands that follow or resume a run are no recoveries.
+    expect(users).toEqual(['operations/diagnose/open-run.ts'])
+  })
+
   it('has no import cycles, including type imports and dynamic imports', () => {
     const of = new Map(
       files.map((file) => [file, new Set(own.flatMap((each) => (each.file === file ? [each.what] : [])))]),

@@ -139,10 +139,10 @@ export class ProtectProcess {
     await upkeep.remove(NO_ABORT)
   }
 
-  /** As kdr backup create --incremental. */
-  backUpByHand(cluster = this.cluster) {
+  /** As kdr backup create. */
+  backUpByHand(cluster = this.cluster, type: 'auto' | 'full' = 'auto') {
     const { options, ports } = this.#buildSetup(cluster)
-    return createBackup(options, ports, () => {}, NO_ABORT)
+    return createBackup({ ...options, type }, ports, () => {}, NO_ABORT)
   }
 
   /** As kdr backup prune. */

@@ -218,3 +218,14 @@ it('a restore with --to-time counts the records that it has to skip because a me
   await kdr.tidy()
   expect(await rewind(toTime)).toMatchObject({ skippedRecords: 20, isMerged: true })
 })
+
+it.each([
+  ['active', 'one record long after the others', makeBatch(5000, 5001)],
+  ['paused', 'most of their records', makeBatch(10, 30)],
+])('is %s after compacted topics have lost %s', async (state, _, tail) => {
+  const kdr = new ProtectProcess({ keepDays: 30 })
+  for (const name of ['orders', 'users']) kdr.cluster.topic(name, makeFakePartition(makeBatch(0, 10), tail))
+  expect(await kdr.round()).toBe(true)
+  for (const { partitions } of kdr.cluster.topics.values()) partitions[0] = makeFakePartition(makeBatch(0, 10))
+  expect([await kdr.round(), kdr.tasks.status.state]).toEqual([state === 'active', state])
+})

@@ -10,7 +10,7 @@ import type { BatchView } from '../../model/batches/batch.ts'
 import { selectCommittedBatches } from '../../model/batches/read-committed.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
+import { type KafkaBackupReader, UNREADABLE_OFFSET_CODE } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
 import { createSegmentRows } from '../format/packed-rows.ts'
@@ -36,7 +36,9 @@ export interface PartitionReadContext
   extends FetchContext,
     LogQueryPorts,
     PartitionStateContext,
-    Pick<RecordReadJob, 'onCutLost'> {}
+    Pick<RecordReadJob, 'onCutLost'> {
+  readonly backup: Pick<KafkaBackupReader, 'fetchRaw' | 'topics'>
+}
 
 /** After this many responses without a batch, kdr concludes that there is none, or that the log was truncated. */
 const MAX_EMPTY_FETCHES = 5
@@ -277,10 +279,19 @@ export class PartitionBackupReader {
     this.#giveUp(GAP_REASONS.expired, minOffset(start, this.#state.end))
   }
 
+  /** Whether the topic is seen to have another id than in the plan. Waiting cannot bring its old records back. */
+  async #isRecreated(): Promise<boolean> {
+    const { topic, topicId } = this.#plan
+    const listing = await this.#context.backup.topics([topic], this.#signal).catch(onKdrError(this.#signal, () => null))
+    const id = listing?.topics.find(({ name }) => name === topic)?.id ?? null
+    return topicId !== null && id !== null && id !== topicId
+  }
+
   async #handleEmptyFetch({ fetch }: FetchedBatches): Promise<void> {
     // The tail is read with open transactions, so its limit is the high watermark.
     const lastStable = this.#tail === null ? fetch.lastStable : fetch.highWatermark
     if (lastStable < this.#state.end) {
+      if (await this.#isRecreated()) return this.#giveUp('the topic was recreated')
       // The high watermark of a new leader lags until its followers have asked it (replica.lag.time.max.ms).
       return this.#retryOrGiveUp(
         `the log is stable only to offset ${lastStable}: it was truncated while kdr read it`,

@@ -562,6 +562,18 @@ describe('deciding whether a backup is complete', () => {
     })
   })
 
+  it('does not wait for the records of a topic that is recreated empty before kdr reads it', async () => {
+    const partition = makeFakePartition(makeBatch(0, 10))
+    const topic = cluster.topic('t', partition)
+    let fetches = 0
+    cluster.onFetch = () => {
+      fetches += 1
+      topic.id = 'another'
+      Object.assign(partition, makeFakePartition())
+    }
+    expect([(await create()).status, fetches]).toEqual(['incomplete', 1])
+  })
+
   it("is incomplete, and drops the topic's records, if a topic is recreated while kdr reads it", async () => {
     const topic = cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     cluster.groups = [group('billing', 't', 5n)]

@@ -409,7 +409,7 @@ export class BackupRounds {
     signal: AbortSignal,
   ): Promise<string | null> {
     const { ports } = this.#setup
-    const topics = listBackedUpTopics((await openArchive(ports.store, backup.name, null, signal)).manifest)
+    const topics = listBackedUpTopics((await openArchive(ports.store, backup.name, null, signal)).manifest, 'all')
     const measured = await measureTruncation(ports, toClusterIds(extent).topics, { backup, topics }, signal)
     const noted = listNotedLosses(await this.#readNotes(signal), [backup]).filter(isOpenReset)
     const [reset] = [measured, ...noted.map(({ note }) => note)]

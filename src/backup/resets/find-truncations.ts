@@ -83,7 +83,7 @@ async function* listBaselines(search: TruncationSearch, unread: string[]): Async
   for (const backup of compared) {
     const at = parseInstant(backup.date)
     try {
-      const topics = listBackedUpTopics((await readManifestPair(store, backup.name, signal)).manifest)
+      const topics = listBackedUpTopics((await readManifestPair(store, backup.name, signal)).manifest, 'answered')
       yield { backup, at, topics: topics.filter(({ name }) => at > (restore?.at ?? 0) || !restored.has(name)) }
     } catch (error) {
       if (!isFileError(error)) throw error
@@ -139,7 +139,7 @@ const listReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncat
 }
 
 /** Selects for each topic the largest of several measurements of one loss. */
-export const selectLargestLosses = (topics: readonly ShrunkenTopic[]): readonly ShrunkenTopic[] => {
+const selectLargestLosses = (topics: readonly ShrunkenTopic[]): readonly ShrunkenTopic[] => {
   const ascending = topics.toSorted((one, other) => one.lost - other.lost)
   return [...new Map(ascending.map((topic) => [topic.name, topic])).values()]
 }

@@ -39,20 +39,29 @@ export interface EarlierLogs {
   readonly isRestored?: true
 }
 
-/** Of a log that did not answer, a backup knows only the earlier end. */
-const getLogStart = ({ logStart, gaps }: PartitionBackup): number => (gaps.some(isPostponedGap) ? 0 : Number(logStart))
+const isPostponed = ({ gaps }: PartitionBackup): boolean => gaps.some(isPostponedGap)
 
-/** Lists the topics of the users that had records at the time of this backup. */
-export const listBackedUpTopics = ({ partitions }: ArchiveManifest): readonly EarlierTopic[] => {
+/** Of a log that did not answer, a backup knows only the earlier end. */
+const getLogStart = (row: PartitionBackup): number => (isPostponed(row) ? 0 : Number(row.logStart))
+
+/**
+ * Lists the topics of the users that had records at the time of this backup. A caller that also compares the last
+ * complete backup needs only the `answered` logs.
+ */
+export const listBackedUpTopics = (
+  { partitions }: ArchiveManifest,
+  logs: 'all' | 'answered',
+): readonly EarlierTopic[] => {
+  const isCompared = (row: PartitionBackup) => logs === 'all' || !isPostponed(row)
   const filled = partitions.filter((row) => Number(row.end) > getLogStart(row))
   return Array.from(
     groupBy(filled, ({ topic }) => topic),
     ([name, rows]) => ({
       name,
       id: rows[0]?.topicId ?? null,
-      extents: rows.map((row) => ({
-        // A gap may mean that the leader changed during the backup. The epoch then says nothing about the end.
-        logs: [{ topic: name, partition: row.partition, epoch: row.gaps.length === 0 ? row.leaderEpoch : -1 }],
+      extents: rows.filter(isCompared).map((row) => ({
+        // A gap in a read may mean that the leader changed meanwhile. The epoch then says nothing about the end.
+        logs: [{ topic: name, partition: row.partition, epoch: row.gaps.every(isPostponedGap) ? row.leaderEpoch : -1 }],
         start: getLogStart(row),
         end: Number(row.end),
       })),

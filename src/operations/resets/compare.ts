@@ -5,19 +5,14 @@ import type { BackupListing } from '../../backup/read/links.ts'
 import { readManifestPair } from '../../backup/read/read-archive.ts'
 import { countNewRecords } from '../../backup/resets/count-records.ts'
 import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
-import {
-  findTruncations,
-  selectLargestLosses,
-  type Truncation,
-  type TruncationSearch,
-} from '../../backup/resets/find-truncations.ts'
+import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
 import { hasBackedUpRecords } from '../../backup/resets/records.ts'
 import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
-import { groupBy, sumBy, unique } from '../../collections.ts'
+import { sumBy, unique } from '../../collections.ts'
 import { countLostByTopic } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
@@ -183,17 +178,22 @@ const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<Cl
   }
 }
 
+/** Whether a backup lies between the losses of two notes. Otherwise both notes may measure the same loss. */
+const isEarlierLoss = (one: ResetNote, other: ResetNote): boolean =>
+  one.lastSeenAt < other.lastSeenAt && one.at < other.at
+
 /** Returns when a recovery can have counted this loss, and not an earlier or a later loss of the same logs. */
-const findRecoveryPeriod = ({ truncation, lastSeenAt, clusterId }: ResetNote, notes: readonly ResetNote[]) => {
+const findRecoveryPeriod = (loss: ResetNote, notes: readonly ResetNote[]) => {
+  const { truncation, lastSeenAt, clusterId } = loss
   const partitions = new Map(truncation?.topics.map((topic) => [topic.name, topic.partitions]))
   const sharesLog = (topic: ShrunkenTopic) => topic.partitions.some((one) => partitions.get(topic.name)?.includes(one))
   const others = notes.filter((note) => note.clusterId === clusterId && note.truncation?.topics.some(sharesLog))
   return {
     since: lastSeenAt,
     begunAfter: Math.max(
-      ...others.filter((note) => note.lastSeenAt < lastSeenAt).map(({ at }) => Math.min(at, lastSeenAt)),
+      ...others.filter((note) => isEarlierLoss(note, loss)).map(({ at }) => Math.min(at, lastSeenAt)),
     ),
-    begunBefore: Math.min(...others.map((note) => note.lastSeenAt).filter((at) => at > lastSeenAt)),
+    begunBefore: Math.min(...others.filter((note) => isEarlierLoss(loss, note)).map((note) => note.lastSeenAt)),
   }
 }
 
@@ -240,16 +240,20 @@ const toTruncationReset = async (
 
 /** Sums up the open losses that are no reset, without the topics that were deleted since. */
 const toSmallLoss = async (context: ResetContext, open: readonly Truncation[]): Promise<SmallLoss | null> => {
-  const losses = [...groupBy(open, ({ backup }) => backup.name)].flatMap(([backup, same]) => {
-    const topics = same.flatMap(({ lacking }) => lacking).filter(({ name, id }) => context.table.topic(name)?.id === id)
-    return topics.length === 0 || same.some(isOpenReset) ? [] : { backup, topics: selectLargestLosses(topics) }
+  const losses = open.flatMap((loss, at) => {
+    const repeated = open.slice(at + 1).filter(({ note }) => !isEarlierLoss(loss.note, note))
+    const measuredAgain = new Set(repeated.flatMap(({ lacking }) => lacking.map(({ name }) => name)))
+    const topics = loss.lacking.filter(
+      ({ name, id }) => context.table.topic(name)?.id === id && !measuredAgain.has(name),
+    )
+    return topics.length === 0 || isOpenReset(loss) ? [] : { backup: loss.backup.name, topics }
   })
   const last = losses.at(-1)
   if (last === undefined) return null
   const topics = losses.flatMap((loss) => loss.topics)
   return {
     backup: last.backup,
-    earlierBackups: losses.slice(0, -1).map(({ backup }) => backup),
+    earlierBackups: unique(losses.map(({ backup }) => backup)).filter((backup) => backup !== last.backup),
     topics: unique(topics.map(({ name }) => name)),
     records: sumLostRecords(topics),
     newRecords: await countRecordsSince(context, last.backup, last.topics),

@@ -168,6 +168,14 @@ describe('one topic has shrunk', () => {
     },
   )
 
+  it('counts a loss once that grows before the next backup', async () => {
+    const { run, cluster } = await stage()
+    truncate(cluster, ['orders'], 2)
+    await run(0, 'assess --save')
+    truncate(cluster, ['orders'], 1)
+    expect((await run(0, 'diagnose')).text).toContain('Lost: up to 2 backed-up records')
+  })
+
   it('does not excuse a larger loss once it is accepted', async () => {
     const { run, cluster } = await stage()
     truncate(cluster, ['orders'], 2)

@@ -10,13 +10,23 @@ export const minutes = (count: number): Millis => count * 60_000
 export const hours = (count: number): Millis => count * 3_600_000
 export const days = (count: number): Millis => count * 86_400_000
 
-const DURATION_PATTERN = /^(\d+(?:\.\d+)?)(ms|s|m|h|d)$/
-const MS_PER_UNIT: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 }
+/** The units of a duration, largest first, each with its spellings. */
+const DURATION_UNITS = [
+  ['d|days?', days(1)],
+  ['h|hrs?|hours?', hours(1)],
+  ['m|mins?|minutes?', minutes(1)],
+  ['s|secs?|seconds?', seconds(1)],
+  ['ms|milliseconds?', 1],
+] as const
+const DURATION_PATTERN = new RegExp(
+  `^(?=.)${DURATION_UNITS.map(([names]) => String.raw`(?:(\d+(?:\.\d+)?)(?:${names}))?`).join('')}$`,
+  'i',
+)
 
-/** Parses a duration such as `90s`, with the unit ms, s, m, h or d. Returns undefined for any other text. */
+/** Parses a duration such as `90s`, `10 minutes`, `1h30m` or `2 h 30 min`. Returns undefined for any other text. */
 export const parseDuration = (text: string): Millis | undefined => {
-  const [, count, unit] = DURATION_PATTERN.exec(text.trim()) ?? []
-  return count === undefined || unit === undefined ? undefined : Math.round(Number(count) * (MS_PER_UNIT[unit] ?? 1))
+  const counts = DURATION_PATTERN.exec(text.replaceAll(/\s/g, ''))?.slice(1)
+  return counts && Math.round(DURATION_UNITS.reduce((sum, [, length], at) => sum + Number(counts[at] ?? 0) * length, 0))
 }
 
 /** Formats a number with one decimal, and drops that decimal if it is zero: `12.3`, but `15`. */

@@ -102,9 +102,8 @@ export const parseTimeFlag = (value: string): number => {
 
 /** Parses the number of seconds between two polls. */
 export const parseIntervalFlag = (value: string): number => {
-  const length = Number(value)
-  if (!/^\d+(\.\d+)?$/.test(value) || length < 1 || length > 3600)
-    throw new InvalidArgumentError('Write seconds, from 1 to 3600.')
+  const length = (parseDuration(/^[\d.]+$/.test(value) ? `${value}s` : value) ?? 0) / 1000
+  if (length < 1 || length > 3600) throw new InvalidArgumentError('Write seconds, from 1 to 3600.')
   return length
 }
 

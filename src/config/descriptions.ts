@@ -232,11 +232,13 @@ const DESCRIPTIONS: Readonly<Record<string, string>> = {
   'objectives.rpo': 'The period whose records may be lost. Default: 15m.',
 
   'clusters.objectives': 'The targets of a scenario. kdr objectives lists the defaults.',
+  'objectives.quorum': 'The targets for a failure of ZooKeeper or the KRaft controllers.',
   'objectives.zookeeper': 'The targets for a failure of ZooKeeper.',
   'objectives.controllers': 'The targets for a failure of the KRaft controllers.',
   'objectives.topic': 'The targets for the recovery of a topic.',
   rto: 'How long the recovery may take.',
   rpo: 'How many records may be lost. Default: 0.',
+  'multi-broker.rpo': 'How many records may be lost, or a period, which any loss misses. Default: 0.',
   'complete-loss.rto': 'How long a rebuild or a restore may take. Default: 4h.',
   'complete-loss.rpo': 'The period whose records may be lost. Default: 1h.',
 }

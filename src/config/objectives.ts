@@ -2,7 +2,8 @@
 import * as v from 'valibot'
 import { omitUndefined } from '../collections.ts'
 import type { ConfiguredObjectives } from '../model/objectives.ts'
-import { durationSchema, minIntegerSchema, strictObjectSchema } from './value-schemas.ts'
+import { parseDuration } from '../units.ts'
+import { durationSchema, recordsOrPeriodSchema, strictObjectSchema } from './value-schemas.ts'
 
 /** A run with an RTO of 0 has no targets, and would call no contact. */
 const rto = v.optional(
@@ -12,13 +13,17 @@ const rto = v.optional(
   ),
 )
 
-const RECORDS_MESSAGE = 'expected a number of records, 0 or more: only complete-loss measures its loss as a period'
-const inRecords = v.optional(strictObjectSchema({ rto, rpo: v.optional(minIntegerSchema(0, RECORDS_MESSAGE)) }))
+/** The targets of a scenario that counts its lost records. */
+const inRecords = v.optional(strictObjectSchema({ rto, rpo: v.optional(recordsOrPeriodSchema) }))
+
+const toRpo = (rpo: number | string | undefined) =>
+  typeof rpo === 'string' ? omitUndefined({ rpoWindow: parseDuration(rpo) }) : omitUndefined({ rpoRecords: rpo })
 
 export const objectivesSectionSchema = strictObjectSchema({
   'single-broker': inRecords,
   'multi-broker': inRecords,
   'complete-loss': v.optional(strictObjectSchema({ rto, rpo: v.optional(durationSchema) })),
+  quorum: inRecords,
   zookeeper: inRecords,
   controllers: inRecords,
   'schema-registry': inRecords,
@@ -31,11 +36,13 @@ export const objectivesSectionSchema = strictObjectSchema({
 export const resolveObjectives = (
   section: v.InferOutput<typeof objectivesSectionSchema> = {},
 ): ConfiguredObjectives => {
-  const { 'complete-loss': loss, controllers, ...others } = section
-  // `controllers` is the name of the scenario `zookeeper` on a cluster with KRaft.
-  const counted = Object.entries({ ...others, zookeeper: { ...others.zookeeper, ...controllers } })
+  const { 'complete-loss': loss, quorum, controllers, ...others } = section
+  // `quorum` and `controllers` are other names of the scenario `zookeeper`.
+  const counted = Object.entries({ ...others, zookeeper: { ...quorum, ...others.zookeeper, ...controllers } })
   return {
-    ...Object.fromEntries(counted.map(([id, each]) => [id, omitUndefined({ rto: each?.rto, rpoRecords: each?.rpo })])),
+    ...Object.fromEntries(
+      counted.map(([id, each]) => [id, { ...omitUndefined({ rto: each?.rto }), ...toRpo(each?.rpo) }]),
+    ),
     'complete-loss': omitUndefined({ rto: loss?.rto, rpoWindow: loss?.rpo }),
     // A restore is the longest part of a complete loss, and is measured against its time.
     'restore-backup': omitUndefined({ rto: loss?.rto }),

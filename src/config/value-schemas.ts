@@ -128,17 +128,12 @@ export const zooKeeperServersSchema = v.pipe(
 )
 
 const DURATION_MESSAGE = 'expected a duration such as 60s or 5m'
-const DURATION_PATTERN = String.raw`^\s*[\d.][\d.\s]*[mMsShHdD][sSeEcCiInN\s]*$`
-/** Parses a duration, and also accepts blanks, upper case and longer units, as in `30 sec` or `5 Mins`. */
-const parseLenientDuration = (text: string): Millis | undefined => {
-  const joined = text.toLowerCase().replace(/\s+/g, '')
-  return parseDuration(joined.replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'))
-}
+const DURATION_PATTERN = String.raw`^\s*(?:\d[\d.\s]*[mMsShHdD][a-zA-Z\s]*)+$`
 
 export const durationSchema = v.pipe(
   v.string(DURATION_MESSAGE),
-  v.check((text) => parseLenientDuration(text) !== undefined, DURATION_MESSAGE),
-  v.transform((text): Millis => parseLenientDuration(text) ?? 0),
+  v.check((text) => parseDuration(text) !== undefined, DURATION_MESSAGE),
+  v.transform((text): Millis => parseDuration(text) ?? 0),
   acceptInEditors({ pattern: DURATION_PATTERN, examples: ['30s', '5m', '1h'] }),
 )
 
@@ -194,6 +189,19 @@ export const minIntegerSchema = (min: number, message = `expected a whole number
     v.minValue(min, message),
     acceptInEditors({ type: ['integer', 'string'], pattern: NUMBER_PATTERN }),
   )
+
+const LOSS_MESSAGE = 'expected a number of records, 0 or more, or a period such as 5m'
+
+/** A number of records, or a period. The period stays a text, which tells it from a number. */
+export const recordsOrPeriodSchema = v.pipe(
+  numericSchema,
+  v.union([v.number(), v.string()], LOSS_MESSAGE),
+  v.check(
+    (value) => (typeof value === 'string' ? parseDuration(value) !== undefined : Number.isInteger(value) && value >= 0),
+    LOSS_MESSAGE,
+  ),
+  acceptInEditors({ type: ['integer', 'string'], minimum: 0, pattern: `${NUMBER_PATTERN}|${DURATION_PATTERN}` }),
+)
 
 const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = {
   true: true,

@@ -147,7 +147,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     ownSteps,
     objectives: {
       rto: first.rtoTargetSeconds * 1000,
-      ...(first.rpoTargetRecords != null && { rpoRecords: first.rpoTargetRecords }),
+      rpoRecords: first.rpoTargetRecords ?? 0,
       ...(first.rpoTargetSeconds != null && { rpoWindow: first.rpoTargetSeconds * 1000 }),
     },
     startedAt: parseInstant(first.at),

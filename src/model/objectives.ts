@@ -8,7 +8,8 @@ export interface RecoveryObjectives {
   readonly rpoRecords: number
   /**
    * The longest acceptable period whose records are lost, provided that the operator has accepted the loss. If a step
-   * reports a lost period, this objective applies instead of `rpoRecords`.
+   * reports a lost period, this objective applies instead of `rpoRecords`. Counted records have no times, so any such
+   * loss misses it.
    */
   readonly rpoWindow?: Millis
 }

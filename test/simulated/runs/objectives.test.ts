@@ -24,10 +24,17 @@ it('takes targets for every scenario, and keeps the defaults of the others', asy
   })
   const { text } = await kdr('config show')
   expect(text).toMatch(/rpo:? 5 ?m.*rpo:? 9(?! ?ms)/)
+  expect(await readTargets({ 'multi-broker': { rpo: '5 minutes' }, quorum: { rto: '1h30m', rpo: '7' } })).toMatchObject(
+    {
+      'multi-broker': [3600, null, 300],
+      zookeeper: [5400, 7, null],
+    },
+  )
 })
 
 it.each([
-  [{ 'multi-broker': { rpo: '5m' } }, 'expected a number of records'],
+  [{ 'multi-broker': { rpo: '5 weeks' } }, 'expected a number of records'],
+  [{ 'multi-broker': { rpo: -1 } }, 'expected a number of records'],
   [{ 'multi-broker': { rto: '0s' } }, 'above 0'],
   [{ 'multi-brokers': {} }, 'did you mean'],
 ])('refuses the targets %j', async (objectives, message) => {

@@ -64,6 +64,7 @@ const savedSurveySchema = v.object({
     ),
   ),
   missing: v.array(v.string()),
+  restorable: v.optional(v.object({ at: v.pipe(rfc3339TimeSchema, v.transform(parseInstant)), backup: v.string() })),
 })
 
 const invalidSurveyError = (where: string, why: string, hint?: string): KdrError =>

@@ -53,6 +53,12 @@ export interface SavedGroupState extends SavedGroup {
   readonly hasMembers?: boolean | undefined
 }
 
+/** A restore of `backup` brings the whole cluster back as it was at this time. */
+export interface RestorableMoment {
+  readonly at: Instant
+  readonly backup: string
+}
+
 export interface SavedSurvey {
   readonly takenAt: Instant
   /** The cluster's name in kdr. */
@@ -69,6 +75,8 @@ export interface SavedSurvey {
   readonly groups: readonly SavedGroupState[] | null
   /** What could not be read, as text. */
   readonly missing: readonly string[]
+  /** The last such moment that kdr protect knew when it saved this survey. */
+  readonly restorable?: RestorableMoment | undefined
 }
 
 /** A view of one partition. */
@@ -118,7 +126,7 @@ const toGroupJson = ({ group, hasMembers, offsets }: SavedGroupState): unknown =
 
 /** The document that docs/reference/json.md describes. Offsets are strings, because they may exceed 2^53. */
 export const serializeSavedSurvey = (survey: SavedSurvey): string => {
-  const { columns, groups, takenAt, cluster, clusterId, complete, transactions, topics, missing } = survey
+  const { columns, groups, takenAt, cluster, clusterId, complete, transactions, topics, missing, restorable } = survey
   const document = {
     schema: SAVED_SURVEY_FORMAT,
     takenAt: formatInstant(takenAt),
@@ -136,6 +144,7 @@ export const serializeSavedSurvey = (survey: SavedSurvey): string => {
     },
     groups: groups === null ? null : groups.map(toGroupJson),
     missing,
+    ...(restorable && { restorable: { at: formatInstant(restorable.at), backup: restorable.backup } }),
   }
   return `${JSON.stringify(withChecksum(document))}\n`
 }

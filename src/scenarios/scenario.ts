@@ -53,6 +53,8 @@ export interface RebuildOptions {
   /** Where kdr last saw the cluster. It is set only if the rebuild deploys somewhere else. */
   readonly movedFrom?: PlatformLocation
   readonly stopEvidence?: StopEvidence
+  /** When kdr protect last saw that the backup had everything. Set only if the rebuild restores all of that backup. */
+  readonly restorableAt?: number
   /**
    * Set if the cluster is built from the Kubernetes resources in the backup, and not from `deployment`. With `new` it
    * gets new disks and a restore. With `kept` it starts on its surviving volumes without a restore.

@@ -219,7 +219,11 @@ const protectUnderLease = async (
     repeatEvery(ports.clock, schedule.every, runRound, signal),
     repeatEvery(ports.clock, upkeepInterval, backUpOpened, signal),
     repeatMaintenance('survey', schedule.survey, async (taskSignal) =>
-      writeSavedSurvey(ports.store, await setup.takeSurvey(taskSignal), taskSignal),
+      writeSavedSurvey(
+        ports.store,
+        { ...(await setup.takeSurvey(taskSignal)), restorable: status.moment ?? undefined },
+        taskSignal,
+      ),
     ),
     repeatMaintenance('verify', upkeepInterval, (taskSignal) => verifier.verify(rounds.clusterId, taskSignal)),
     repeatMaintenance('renew', upkeepInterval, (taskSignal) => renewer.renew(rounds, taskSignal)),

@@ -4,7 +4,7 @@
 import { advise, type Message, spellCommands } from '../../model/advice.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
-import type { SavedSurvey } from '../../model/saved-survey.ts'
+import type { RestorableMoment, SavedSurvey } from '../../model/saved-survey.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { days, formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
@@ -91,12 +91,6 @@ export interface ProtectSetup {
   readonly noteLosses?: (signal: AbortSignal, uncompared?: string) => Promise<OpenLosses | null>
   /** The command with which the operator ends a pause of kdr protect. */
   readonly resumeCommand: Message
-}
-
-/** A restore of `backup` brings the whole cluster back as it was at this time. */
-export interface RestorableMoment {
-  readonly at: Instant
-  readonly backup: string
 }
 
 export const PROTECT_TASKS = ['store', 'backup', 'survey', 'verify', 'renew', 'merge', 'delete'] as const

@@ -3,6 +3,7 @@
 //
 // The restorable moment is the latest time to which a restore can bring back the whole cluster.
 import { onCode } from '../../errors.ts'
+import type { RestorableMoment } from '../../model/saved-survey.ts'
 import { createSerialQueue } from '../../ports/async.ts'
 import { parseInstant } from '../../units.ts'
 import { chooseLatestBackup, listClusterHistory, listRestorableBackups } from '../choose/history.ts'
@@ -23,7 +24,6 @@ import {
 import { openArchive } from '../read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import type { CachedStore } from './cached-store.ts'
-import type { RestorableMoment } from './status.ts'
 
 /** The few facts from an archive's manifest that the view remembers. */
 interface BackupTraits {

@@ -15,6 +15,7 @@ import { openBackupChain } from '../../backup/read/chain.ts'
 import { openRemainingChain } from '../../backup/read/chain-gaps.ts'
 import { describeDeletedBackups, lookForDeletedBackups } from '../../backup/read/deleted-backups.ts'
 import { openArchive } from '../../backup/read/read-archive.ts'
+import { findRestorableMoment } from '../../backup/restorable-moment.ts'
 import { findUnfinishedRebuild } from '../../backup/restore/earlier-loads.ts'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { readPastRestores } from '../../backup/restore/past-restores.ts'
@@ -41,8 +42,12 @@ import type { World } from '../world.ts'
 import { buildBackupCriteria } from './choose-backup.ts'
 
 /** The chosen backup, by its exact name. `backupOf` is the id of the cluster that it was made of. */
-type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>
+type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf' | 'restorableAt'>
 const NO_BACKUP: PinnedBackup = { backup: null }
+
+/** Whether the restore brings back every record of its backup, and no earlier backup has any that it lacks. */
+const restoresEverything = ({ toTime, topics, excludeTopics = [], earlierTopics = [] }: RestoreOptions): boolean =>
+  toTime === null && [topics, excludeTopics, earlierTopics].every(({ length }) => length === 0)
 
 /**
  * Chooses the backup and returns the options to restore it. If the cluster's data is `lost`, it also prints all
@@ -92,7 +97,9 @@ const pinBackup = async (
 
       const options = await withSources({ store, keyring }, named, criteria.now, signal)
       const backup = name === null ? await withRebuildOmissions({ store, keyring }, options, signal) : options
-      return { backup, backupOf: selected.clusterId }
+      const isWhole = selected.defect === null && restoresEverything(backup)
+      const restorableAt = isWhole ? await findRestorableMoment(store, backup.name, signal) : null
+      return { backup, backupOf: selected.clusterId, ...(restorableAt !== null && { restorableAt }) }
     } catch (error) {
       if (error instanceof UnusableBackupError && lost)
         ports.showCandidates(await describeRows(error.all), null, criteria)

@@ -266,6 +266,7 @@ const wireRestore = (
       coverage,
       newerFolders,
       toTime: options.toTime,
+      restorableAt: rebuild?.restorableAt,
       checkStillLost,
     }),
 

@@ -464,6 +464,7 @@ interface AcceptLossInputs {
   readonly coverage: Decision<RebuildCoverage>
   readonly newerFolders: Decision<NewerFolders>
   readonly toTime: number | null
+  readonly restorableAt?: Instant | undefined
   readonly checkStillLost: StillLostCheck
 }
 
@@ -475,6 +476,7 @@ export const acceptLossSinceBackup = ({
   coverage,
   newerFolders,
   toTime,
+  restorableAt,
   checkStillLost,
 }: AcceptLossInputs): Step =>
   act<AcceptedLossWindow>({
@@ -501,13 +503,16 @@ export const acceptLossSinceBackup = ({
       const refusal = await checkStillLost(world, ACCEPT_LOSS_ID)
       if (refusal !== null) return refusal
 
-      const backedUpAt = parseInstant(chosen.value().date)
+      const lostAt = parseInstant(lost.value().before)
+      // A moment after the loss comes from a wrong clock.
+      const backedUpAt =
+        restorableAt !== undefined && restorableAt < lostAt ? restorableAt : parseInstant(chosen.value().date)
       const from = formatInstant(toTime === null ? backedUpAt : Math.min(backedUpAt, toTime))
       const { topics, leftOut } = coverage.value()
       return {
         target: {
           from,
-          to: formatInstant(parseInstant(lost.value().before)),
+          to: formatInstant(lostAt),
           topics,
           leftOut,
           lossy: chosen.value().lossy,

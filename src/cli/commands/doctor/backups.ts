@@ -2,6 +2,7 @@
 // recovered.
 import type { BackupCriteria } from '../../../backup/choose/candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../../../backup/choose/rebuild.ts'
+import { findRestorableMoment } from '../../../backup/restorable-moment.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
 import type { Known } from '../../../model/known.ts'
@@ -62,7 +63,10 @@ const checkNewestBackup = async (
       kdr('backup', 'show', selected.name),
     )
 
-  const loss = computeBackupLossWindow(selected, criteria)
+  const moment = await withStore(withoutOutageWait(chosen), (store) =>
+    findRestorableMoment(store, selected.name, signal),
+  )
+  const loss = computeBackupLossWindow({ at: moment ?? selected.at }, criteria)
   const rpo = world.settings.objectives?.['complete-loss']?.rpoWindow ?? RPO_TARGET_MS
   const fix = advise`back up more often: ${kdr('backup', 'create', '--incremental')}, at least every ${formatDuration(rpo)}`
   return BACKUP.passIf(

@@ -22,7 +22,7 @@ const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRu
 /** These files call `vi.resetModules`, most of them through `useCommandLine`. Only Vite's loader supports that. */
 const RELOADING_FILES = [
   'test/simulated/losses/assess-comparison.test.ts',
-  'test/simulated/*/{abandon-command,incident-report,left-changes,missing-data,objectives,restore-broker-failure}.test.ts',
+  'test/simulated/*/{abandon-command,incident-report,left-changes,missing-data,objectives,quiet-cluster,restore-broker-failure}.test.ts',
   'test/simulated/output/command-screens.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
   'test/simulated/diagnosis/{reset-ways-out,shrunken-logs,write-test}.test.ts',

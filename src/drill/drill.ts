@@ -26,7 +26,7 @@ import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
-import { type Instant, type Millis, minutes, seconds } from '../units.ts'
+import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { type DrillLedger, type LedgerScore, openLedger, removeOldLedgers } from './ledger.ts'
 import { type BackedUpDrill, DRILL_SURVEY_TIMEOUT_MS, type PreparedDrill } from './prepare.ts'
 import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetup } from './report.ts'
@@ -111,6 +111,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     const surveyBeforeFault =
       backedUp?.before ??
       (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
+    const faultAt = formatInstant(clock.now())
     const brokenNodes = await timed(`break it: ${request.fault}`, () =>
       request.faults.inject(request.fault, backedUp?.victim ?? {}, signal),
     )
@@ -125,7 +126,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     const { choices = {}, store = null, rebuild } = backedUp ?? prepared ?? {}
     const world = await request.operations.openWorld('write')
     const run = await recover(
-      { scenario: request.scenario, choices, onEvent },
+      { scenario: request.scenario, choices, onEvent, faultAt },
       {
         ...onOpenWorld(request.operations, { ...world, settings: { ...world.settings, ...(rebuild && { rebuild }) } }),
         stores: toOnlyStore(store),

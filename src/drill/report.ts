@@ -9,7 +9,7 @@ import { spellCommands } from '../model/advice.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../model/evidence.ts'
 import { listKnownValues } from '../model/known.ts'
 import { type Diagnosis, findBrokerById, type Survey, type Verdict } from '../model/survey.ts'
-import { nameOutcome } from '../model/verdict.ts'
+import { type IncidentTime, nameOutcome } from '../model/verdict.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
 import type { Scenario } from '../scenarios/scenario.ts'
@@ -42,6 +42,7 @@ export interface DrillReport {
   readonly lossAccepted: readonly string[]
   readonly run: string
   readonly rtoSeconds: number | null
+  readonly incidentTime: IncidentTime | null
   /** A drill passes only if it has looked for at least one acknowledged record and found no problem. */
   readonly result: GoodNews<'PASS'> | 'FAIL'
   /** Why the drill failed; empty if it passed. */
@@ -168,6 +169,7 @@ export const buildDrillReport = (
     lossAccepted: run.outcome === 'declined' ? [] : [...accepted.keys()],
     run: run.run,
     rtoSeconds: run.rtoSeconds,
+    incidentTime: run.verdict.incidentTime ?? null,
     result: evidence === null || problems.length > 0 ? 'FAIL' : claimGoodNews('PASS', evidence),
     problems,
   }

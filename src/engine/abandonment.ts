@@ -60,7 +60,7 @@ export const readAbandonAttempt = (lines: readonly JournalLine[]): AbandonAttemp
 }
 
 /** A damaged journal counts up to its damage. One that kdr may not read must not block the other commands. */
-const readLines = (store: RunStore, run: string): readonly JournalLine[] => {
+export const readRunLines = (store: RunStore, run: string): readonly JournalLine[] => {
   try {
     return readJournal(store.find(run)).lines
   } catch {
@@ -70,7 +70,9 @@ const readLines = (store: RunStore, run: string): readonly JournalLine[] => {
 
 /** Reads the journals of all runs of these scenarios. */
 export const readJournalsOf = (store: RunStore, scenarios: readonly string[]): readonly (readonly JournalLine[])[] =>
-  store.list().flatMap((run) => (scenarios.some((each) => isRunOfScenario(run, each)) ? [readLines(store, run)] : []))
+  store
+    .list()
+    .flatMap((run) => (scenarios.some((each) => isRunOfScenario(run, each)) ? [readRunLines(store, run)] : []))
 
 /** Lists the abandoning runs. Those of one run are in their order, even if the clocks of two machines differ. */
 export const listAbandonAttempts = (store: RunStore): readonly AbandonAttempt[] =>
@@ -79,7 +81,7 @@ export const listAbandonAttempts = (store: RunStore): readonly AbandonAttempt[] 
     .filter((run) => isRunOfScenario(run, ABANDON_RUNBOOK_ID))
     .toReversed()
     .flatMap((run) => {
-      const attempt = readAbandonAttempt(readLines(store, run))
+      const attempt = readAbandonAttempt(readRunLines(store, run))
       return attempt?.id === run ? [attempt] : []
     })
     .sort((a, b) => a.options.earlierRuns.length - b.options.earlierRuns.length)

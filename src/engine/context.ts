@@ -12,8 +12,8 @@ import { errorMessage, hasCode } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
-import { type Known, known, unknown, valueForDisplay } from '../model/known.ts'
-import { isNodeDown, isScaleDownLeftover, type TargetIdentity } from '../model/node.ts'
+import { isKnownAs, type Known, known, unknown, valueForDisplay } from '../model/known.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
@@ -84,11 +84,19 @@ const isEveryBrokerDown = (members: Survey['members']): boolean => {
   return brokers.length > 0 && brokers.every(isNodeDown)
 }
 
-const listStopTimes = (members: Survey['members']): Pick<ClusterSample, 'stoppedAt'> => {
-  const times = valueForDisplay(members, []).flatMap((node) =>
-    node.stoppedAt === undefined || isScaleDownLeftover(node) ? [] : [[node.name, formatInstant(node.stoppedAt)]],
+/** The platform knows only the last stop of a node. If it has restarted the node, the failure may be older. */
+const hasFailureTime = ({ stoppedAt, restarts }: ClusterNode): boolean =>
+  stoppedAt !== undefined && isKnownAs(restarts, 0)
+
+const listStopTimes = (members: Survey['members']): Pick<ClusterSample, 'stoppedAt' | 'untimed'> => {
+  const down = valueForDisplay(members, []).filter(
+    (node) => !isKnownAs(node.state, 'running') && !isScaleDownLeftover(node),
   )
-  return times.length === 0 ? {} : { stoppedAt: Object.fromEntries(times) }
+  const times = down.flatMap(({ name, stoppedAt }) =>
+    stoppedAt === undefined ? [] : [[name, formatInstant(stoppedAt)]],
+  )
+  const untimed = down.filter((node) => !hasFailureTime(node)).map(({ name }) => name)
+  return times.length === 0 ? {} : { stoppedAt: Object.fromEntries(times), untimed }
 }
 
 export type ClusterSampler = ReturnType<typeof createSampler>

@@ -133,6 +133,8 @@ type DurableEntry<Word> =
       readonly rpoTargetRecords: number | null
       /** The length of the period whose records may be lost. An older kdr does not write it. */
       readonly rpoTargetSeconds?: number | null
+      /** When a drill broke the cluster, in RFC 3339. */
+      readonly faultAt?: string
       readonly pastRunsSeconds: readonly number[]
       /** The fencing token of the run's lock. */
       readonly fence: number
@@ -277,6 +279,8 @@ type DurableEntry<Word> =
       readonly outage?: boolean
       /** In the first sample of a process: when each stopped node ended, by name, as far as the platform knows it. */
       readonly stoppedAt?: Readonly<Record<string, string>>
+      /** With `stoppedAt`, except in 0.7.0: the nodes that are down without a stop time, or that may be in a crash loop. */
+      readonly untimed?: readonly string[]
     }
   /** Written once for each percentage of the RTO at which kdr escalates. The time is measured like `rtoSeconds`. */
   | {

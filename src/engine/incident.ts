@@ -10,7 +10,7 @@ import {
   listCurrentFindings,
   mergeLostRecords,
 } from '../model/loss.ts'
-import { isSameCluster, type TargetIdentity } from '../model/node.ts'
+import { isSameCluster, type TargetIdentity, toSharedIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import type { Diagnosis, Verdict } from '../model/survey.ts'
@@ -131,6 +131,45 @@ export const findIncidentRuns = (
   const isRelated = (each: IncidentRun): boolean =>
     joinedByResumed.includes(each.run) || listJoinedRuns(each).some((run) => run === resumed)
   return recoveries.filter((each, at) => each.run !== resumed && (at > lastClosed || isRelated(each)))
+}
+
+export interface IncidentEnd {
+  /** The run that has ended the incident, or null if another command has found the cluster healthy. */
+  readonly by: string | null
+}
+
+/** kdr looks for the end of an incident in this many later journals. */
+const MAX_LATER_RUNS = 50
+
+/**
+ * Finds what has ended the incident of an unfinished repair, which then needs no resume. Returns null for any other run:
+ * a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing step is done.
+ */
+export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: IncidentRun): IncidentEnd | null => {
+  const [started] = repair.lines
+  if (started?.type !== 'run.started' || !started.earlierRuns || hasEndedIncident(repair)) return null
+  const finished = replayJournal(repair.lines)?.finished
+  if (['complete-loss', ABANDON_RUNBOOK_ID].includes(started.scenario) || finished?.outcome === 'recovered') return null
+
+  // A crashed run still has the lock, and only a recovery can count a loss that was accepted.
+  const needsRecovery =
+    !finished || repair.lines.some((line) => line.type === 'step.intent' && line.effect === 'lose-data')
+  const lastActiveAt = getLastActivity(repair)
+  const endsIncident = (other: IncidentRun): boolean =>
+    hasEndedIncident(other) &&
+    getLastActivity(other) >= lastActiveAt &&
+    (other.lines.some((line) => line.type === 'step.settled' && line.proves === 'recovery') ||
+      listJoinedRuns(other).includes(repair.run))
+  const isOwn: ClusterTest = ({ identity }) => toSharedIdentity({ ...started, identity }) === toSharedIdentity(started)
+  // Ids begin with the second of the start. An older run may have been resumed since.
+  const later = runs
+    .list()
+    .filter((run) => run >= repair.run.slice(0, 'YYYYMMDD-HHMMSS'.length) && !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  const by = [...listJoinedRuns(repair), ...later.slice(-MAX_LATER_RUNS).reverse()].find(
+    (run) => run !== repair.run && readRecovery(runs, run, isOwn).some(endsIncident),
+  )
+  if (by !== undefined) return { by }
+  return !needsRecovery && lastActiveAt <= (healthyAt ?? 0) ? { by: null } : null
 }
 
 /**

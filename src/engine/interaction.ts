@@ -165,6 +165,8 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly store: RunStore
   /** Where to find earlier runs for the same failure. If this is omitted, kdr looks only in `store`. */
   readonly incidentSources?: IncidentSources
+  /** When a drill broke the cluster, in RFC 3339. */
+  readonly faultAt?: string | undefined
   /** Finds the restore of this cluster that waits for a resume. A recovery of its servers advises that at its end. */
   readonly findWaitingRestore?: (now: Survey) => string | null
   readonly lock: RunLock

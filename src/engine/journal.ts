@@ -62,6 +62,7 @@ const isVerdict = objectWith({
   coverage: arrayOf(isCoverage),
   loss: optional(objectWith({ kind: isString, records: nullable(isNumber), why: nullable(isString) })),
   incident: optional(objectWith({ earlierRuns: isStringArray, over: isBoolean })),
+  incidentTime: optional(objectWith({ failedAt: nullable(isString), seconds: isNumber })),
   left: optional(arrayOf(objectWith({ kind: isString, what: isString, undo: isString, commands: isStringArray }))),
   missedTargets: isStringArray,
   ownSteps: objectWith({ leftOut: isStringArray, notDone: isStringArray }),
@@ -111,6 +112,7 @@ const RUN_STARTED_FIELDS: FieldChecks = {
   clusterFlags: optional(isStringArray),
   command: optional(isStringArray),
   earlierRuns: optional(isStringArray),
+  faultAt: optional(isString),
   ownSteps: optional(arrayOf(objectWith({ id: isString, title: isString, effect: isString, anchor: isString }))),
   sharedIn: optional(isString),
   outline: optional(isOutline),
@@ -191,6 +193,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     underReplicated: nullable(isNumber),
     leaderless: nullable(isNumber),
     consumerLag: nullable(isNumber),
+    untimed: optional(isStringArray),
   },
   'rto.used': {
     percent: isNumber,
@@ -458,5 +461,14 @@ export class Journal {
 
   close(): void {
     this.#file.close()
+  }
+}
+
+/** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
+export const tryReadJournal = (folder: RunFolder): JournalContents => {
+  try {
+    return readJournal(folder)
+  } catch (error) {
+    return { lines: [], torn: false, broken: errorMessage(error) }
   }
 }

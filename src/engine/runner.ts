@@ -55,7 +55,7 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import type { RunbookPart } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 import { undoTemporaryChanges } from './undo.ts'
-import { judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
+import { addIncidentTime, judgeCompletedRun, judgeHaltedRun, judgeIncident } from './verdict.ts'
 import { walkRunbook } from './walk.ts'
 
 /**
@@ -221,6 +221,7 @@ const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> =>
           command: deps.typed?.words,
           ownSteps: outlineOwnSteps(deps.ownSteps),
           sharedIn: deps.sharing?.store,
+          faultAt: deps.faultAt,
           earlierRuns: earlier?.map((each) => each.run),
         }),
       }),
@@ -396,7 +397,7 @@ const runLocked = async (
   const judged = await reportLeftChanges(context, folder, ended)
   const withIncident = earlier === undefined ? judged : await judgeIncident(context, judged, earlier)
   const withOwnSteps = await finishOwnSteps(context, ownStepRunner, {
-    ...withIncident,
+    ...addIncidentTime(context, folder, withIncident, earlier),
     hint: await adviseAfterRun(context, withIncident),
   })
 

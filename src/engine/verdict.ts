@@ -7,14 +7,17 @@ import { compact, omitUndefined, sumBy } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { formatKdrCommand, type Message, spellCommands } from '../model/advice.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
-import type { Known } from '../model/known.ts'
+import { isKnownAs, type Known, valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
 import { buildVerdict, type Shortfall } from '../model/verdict.ts'
+import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import type { RunContext } from './context.ts'
 import { type IncidentRun, involvesLostData, isIncidentOver } from './incident.ts'
+import { measureIncident } from './incident-time.ts'
 import type { RunResult } from './interaction.ts'
+import { tryReadJournal } from './journal.ts'
 import { buildInterruptHalt, RunHalt } from './outcome.ts'
 import type { Runbook } from './step.ts'
 
@@ -245,6 +248,9 @@ export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun =
   return { outcome, examined: null, exit, ...measured, why, hint, verdict: { ...verdict, ...findings, loss } }
 }
 
+const hasPassedChecks = ({ examined, verdict: { cause } }: JudgedRun): boolean =>
+  examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
+
 /**
  * Tells whether the cluster needs no further run. If this run found nothing to recover after earlier runs, someone may
  * have repaired the cluster by hand, so kdr diagnoses it again. It also does that if earlier runs have lost data,
@@ -252,10 +258,11 @@ export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun =
  */
 const hasEndedIncident = async (
   { deps, surveyMemory }: RunContext,
-  { examined, verdict: { cause, shortfalls } }: JudgedRun,
+  end: JudgedRun,
   earlier: readonly IncidentRun[],
 ): Promise<boolean> => {
-  const isVerified = examined !== null || cause === 'loss-unknown' || cause === 'incomplete'
+  const { cause, shortfalls } = end.verdict
+  const isVerified = hasPassedChecks(end)
   // An abandoning run leaves an open incident open, and begins none.
   if (deps.scenario.abandons !== undefined) return earlier.length === 0
   if ((!isVerified && cause !== 'nothing-to-recover') || shortfalls.some(({ repair }) => repair !== undefined))
@@ -282,4 +289,23 @@ export const judgeIncident = async (
   const [startedAt] = earlier.flatMap(({ lines }) => lines[0]?.at ?? []).sort()
   const incident = { earlierRuns: earlier.map(({ run }) => run), over, ...omitUndefined({ startedAt }) }
   return { ...end, verdict: { ...end.verdict, incident } }
+}
+
+/** Adds to the result the time since the failure. */
+export const addIncidentTime = (
+  { deps, past, surveyMemory: { last } }: RunContext,
+  folder: RunFolder,
+  end: JudgedRun,
+  earlier: readonly IncidentRun[] = [],
+): JudgedRun => {
+  if (end.verdict.cause === 'nothing-to-recover') return end
+  const verifiedAfter = hasPassedChecks(end) ? end.rtoSeconds : null
+  const running = (last ? valueForDisplay(last.members, []) : []).filter(({ state }) => isKnownAs(state, 'running'))
+  const otherRuns = earlier.map(({ lines }) => lines)
+  const incidentTime = measureIncident(tryReadJournal(folder).lines, otherRuns, {
+    seconds: verifiedAfter ?? (deps.ports.clock.now() - past.startedAt) / 1000,
+    running: verifiedAfter === null ? null : running.map(({ name }) => name),
+    isOver: end.verdict.incident?.over !== false,
+  })
+  return { ...end, verdict: { ...end.verdict, ...omitUndefined({ incidentTime }) } }
 }

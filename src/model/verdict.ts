@@ -97,6 +97,17 @@ export interface StepFindings {
 export const SIGNAL_EXITS = { SIGINT: 'interrupted', SIGTERM: 'terminated', SIGHUP: 'hungUp' } as const
 export type SignalName = keyof typeof SIGNAL_EXITS
 
+/** The time from a failure until the checks of a run have passed, or until that run has ended early. */
+export interface IncidentTime {
+  /** When a drill broke the cluster or the first recovered node stopped, in RFC 3339; null: not known. */
+  readonly failedAt: string | null
+  readonly seconds: number
+  /** Whether the failure may have begun earlier, or the incident goes on. Such a time cannot meet a target. */
+  readonly isLowerBound: boolean
+  /** Whether the checks have passed later than the RTO allows. */
+  readonly isTargetMissed: boolean
+}
+
 export interface RunVerdict {
   /**
    * Says more exactly than the outcome why the run ended as it did. With `incomplete` and `loss-unknown`, the run has
@@ -122,6 +133,9 @@ export interface RunVerdict {
     /** When the first of the earlier runs began, in RFC 3339. Omitted if there is none, and by an older kdr. */
     readonly startedAt?: string
   }
+  /** Omitted if the run follows no failure. */
+  readonly incidentTime?: IncidentTime
+  /** These decide the exit code. `rto` is about the run's own time. */
   readonly missedTargets: readonly ('rto' | 'rpo')[]
   /** The steps from the team's configuration that were skipped (`leftOut`) or did not run, each with the reason. */
   readonly ownSteps: { readonly leftOut: readonly string[]; readonly notDone: readonly string[] }
@@ -140,6 +154,9 @@ export const buildVerdict = (given: Partial<RunVerdict>): RunVerdict => ({
 /** Lists the follow-ups for people. One of the kind `lift-fence` only repeats for scripts what `left` says. */
 export const listShownFollowUps = ({ followUps = [], left }: Partial<RunVerdict> = {}): readonly FollowUp[] =>
   followUps.filter(({ kind }) => kind !== 'lift-fence' || !left?.some((change) => change.kind === 'fence'))
+
+export const hasMissedRto = ({ incidentTime, missedTargets }: RunVerdict): boolean =>
+  incidentTime?.isTargetMissed === true || missedTargets.includes('rto')
 
 export const isIncomplete = ({ cause }: RunVerdict): boolean => cause === 'incomplete'
 

@@ -19,6 +19,6 @@ const PREPARATIONS: { [Kind in ResumablePlan['kind']]: () => Promise<Preparation
 
 export const runPlan = async (ports: OperationPorts, plan: ResumablePlan, basis: RunBasis): Promise<RunResult> => {
   const prepare = (await PREPARATIONS[plan.kind]()) as Preparation<ResumablePlan>
-  const own = pick(basis, ['dryRun', 'takeOver', 'onEvent', 'resumed'])
+  const own = pick(basis, ['dryRun', 'takeOver', 'onEvent', 'faultAt', 'resumed'])
   return performRun(ports, own, (scope) => prepare(scope, plan) as Promise<PreparedRun<unknown>>)
 }

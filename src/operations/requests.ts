@@ -15,6 +15,8 @@ export interface RunRequest {
   readonly takeOver?: string | undefined
   /** A listener for the events of the run, in addition to its session. */
   readonly onEvent?: EventSink
+  /** When a drill broke the cluster, in RFC 3339. */
+  readonly faultAt?: string | undefined
 }
 
 /** The choices that only some scenarios have, as far as they are plain values. */

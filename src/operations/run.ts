@@ -171,6 +171,7 @@ const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Opti
     lock: world.lock,
     failureHandler: STOP_ON_FAILURE,
     takeOver,
+    faultAt: scope.faultAt,
     pastRunsSeconds: [],
     pace: RUN_PACE,
     timeout: world.timeout,

@@ -7,6 +7,7 @@
 import { compact } from '../collections.ts'
 import { changesCluster } from '../engine/accepted-loss.ts'
 import type { RunActor } from '../engine/events.ts'
+import type { IncidentEnd } from '../engine/incident.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
@@ -14,6 +15,7 @@ import type { DescribedChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import {
   capitalizeSentence,
+  describeClosedRun,
   describeRunResult,
   describeStepFailure,
   findNextLine,
@@ -59,6 +61,8 @@ export interface HandoverRequest {
   readonly isAbandoned?: boolean
   /** The current diagnosis, or a text that says why kdr could not take a survey. */
   readonly now: HandoverDiagnosis | string
+  /** Set for an unfinished repair whose incident is over. */
+  readonly closed?: IncidentEnd
   readonly left?: readonly DescribedChange<string>[]
   /** The holder of the lock, null if it is free, or a text that says why kdr could not tell. */
   readonly lock: HandoverLock | string | null
@@ -101,6 +105,8 @@ export interface Handover {
 
 const isWorking = ({ run, lock }: HandoverRequest): boolean =>
   lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
+
+const isClosed = ({ isAbandoned, closed }: HandoverRequest): boolean => isAbandoned === true || closed !== undefined
 
 const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean =>
   hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
@@ -176,7 +182,7 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return compact([
     isWorking(request) && 'do not start another recovery of this cluster',
-    open !== undefined && !isWorking(request) && !request.isAbandoned && describeOpenIntent(request.lines, open),
+    open !== undefined && !isWorking(request) && !isClosed(request) && describeOpenIntent(request.lines, open),
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
   ])
 }
@@ -184,11 +190,12 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
 const getHandoverState = (request: HandoverRequest): Handover['state'] => {
   if (request.unreadable !== null) return 'unreadable'
   if (isWorking(request)) return 'working'
-  if (request.isAbandoned) return 'finished'
+  if (isClosed(request)) return 'finished'
   return request.finished !== null && hasReachedEnd(request.finished) ? 'finished' : 'unfinished'
 }
 
-const describeResult = ({ lines, finished, resumable }: HandoverRequest, state: Handover['state']): string => {
+const describeResult = ({ lines, finished, resumable, closed }: HandoverRequest, state: Handover['state']): string => {
+  if (closed !== undefined && state === 'finished') return describeClosedRun(lines, finished)
   if (finished === null || state === 'working' || state === 'unreadable') return state
   return `${describeRunResult(lines, finished)}${resumable === null ? '' : ', can be resumed'}`
 }
@@ -228,7 +235,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
     now: compact([current, lastSampleText]),
     left: request.left ?? [],
-    underWay: request.isAbandoned ? null : describeCurrentWork(request),
+    underWay: isClosed(request) ? null : describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),
     lock: typeof lock === 'string' ? null : lock,

@@ -1,20 +1,30 @@
 // Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
 // journal is reported as unreadable, and kdr never guesses from it.
 import { adviseOnSupersededRun, findSupersedingRun } from '../backup/restore/past-restores.ts'
-import { type Abandonment, adviseAfterAbandonment, findAbandonment } from '../engine/abandonment.ts'
-import { type JournalContents, type JournalLine, readJournal } from '../engine/journal.ts'
+import { readHealthyAt } from '../backup/runs/incident-ends.ts'
+import { type Abandonment, adviseAfterAbandonment, findAbandonment, readRunLines } from '../engine/abandonment.ts'
+import { findIncidentEnd, type IncidentEnd, type IncidentRun, listJoinedRuns } from '../engine/incident.ts'
+import { measureIncident } from '../engine/incident-time.ts'
+import { type JournalLine, tryReadJournal } from '../engine/journal.ts'
 import { readRunEnd } from '../engine/old-journals.ts'
 import { isRunFinal, type RunState, replayJournal } from '../engine/run-state.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
-import { EXIT_CODES, errorMessage, usageError } from '../errors.ts'
+import { EXIT_CODES, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
 import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
-import type { RunFolder, RunStore, SharedRunInfo } from '../ports/run-store.ts'
+import type { RunStore, SharedRunInfo } from '../ports/run-store.ts'
 import { hours, parseInstant } from '../units.ts'
-import { type FinishedRun, findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from './journal-summary.ts'
+import {
+  type FinishedRun,
+  findDrillFailure,
+  getRunKind,
+  hasObjectives,
+  hasVerifiedRecovery,
+  type JournalLineOf,
+} from './journal-summary.ts'
 
 export interface RunSummary {
   readonly run: string
@@ -41,10 +51,14 @@ export interface RunSummary {
   readonly abandoned?: Abandonment
   /** The id of the later restore that has taken the place of this unfinished one. */
   readonly supersededBy?: string
+  /** Set for an unfinished repair whose incident is over. */
+  readonly closed?: IncidentEnd
 }
 
 const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
   line?.type === 'run.started'
+
+const withHint = <End>(end: End, hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
 
 /** Returns the end of the run since it was last resumed, or null. An earlier end does not count. */
 const findRunEnd = (
@@ -58,23 +72,33 @@ const findRunEnd = (
   )
   if (last?.type !== 'run.finished') return null
   const end = readRunEnd(last, lines)
-  const withHint = (hint: Message) => ({ ...end, hint: spellCommands(hint), advice: toAdviceRecord(hint) })
   // The commands of the left changes would resume or abandon the run. The diagnosis has the present list.
   const { left: _, followUps, ...rest } = end.verdict
   const verdict = { ...rest, ...(followUps && { followUps: followUps.filter(({ kind }) => kind !== 'lift-fence') }) }
-  if (insteadOfResume !== null) return { ...withHint(insteadOfResume), verdict }
+  if (insteadOfResume !== null) return { ...withHint(end, insteadOfResume), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
-  return withHint(kdr('drill', started.scenario, '--simulated'))
+  return withHint(end, kdr('drill', started.scenario, '--simulated'))
 }
 
-/** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
-const tryReadJournal = (folder: RunFolder): JournalContents => {
-  try {
-    return readJournal(folder)
-  } catch (error) {
-    return { lines: [], torn: false, broken: errorMessage(error) }
-  }
+/** Measures the incident of a run whose release stored no such time. */
+const addMissingIncidentTime = (
+  store: RunStore,
+  run: IncidentRun,
+  end: RunSummary['finished'],
+): RunSummary['finished'] => {
+  if (end === null || end.verdict.incidentTime || !hasVerifiedRecovery(end)) return end
+  const otherRuns = listJoinedRuns(run).map((id) => readRunLines(store, id))
+  const isOver = end.verdict.incident?.over !== false
+  const incidentTime = measureIncident(run.lines, otherRuns, { seconds: end.rtoSeconds ?? 0, running: [], isOver })
+  return incidentTime ? { ...end, verdict: { ...end.verdict, incidentTime } } : end
+}
+
+/** Replaces the advice of a repair whose incident is over. Its nodes run again, but its other changes may remain. */
+const closeRunEnd = (end: NonNullable<RunSummary['finished']>): RunSummary['finished'] => {
+  const { left: all = [], ...verdict } = end.verdict
+  const left = all.filter(({ kind }) => kind !== 'stopped-nodes')
+  return { ...withHint(end, kdr('diagnose')), verdict: { ...verdict, ...(left.length > 0 && { left }) } }
 }
 
 /** Reads the journal of a run, and summarises it. Throws `run-not-found`. */
@@ -89,10 +113,15 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const hasChanged = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
   const supersededBy = mayBeOpen && hasChanged && abandoned === null ? findSupersedingRun(store, started, run) : null
   const instead = (abandoned && adviseAfterAbandonment(abandoned)) ?? (supersededBy && adviseOnSupersededRun(run))
-  const finished = instead === null ? end : findRunEnd(lines, started, instead)
+  const closed =
+    mayBeOpen && instead === null && broken === null
+      ? findIncidentEnd({ runs: store, healthyAt: readHealthyAt(store, started) }, { run, lines })
+      : null
+  const advised = instead === null ? end : findRunEnd(lines, started, instead)
+  const finished = closed && end ? closeRunEnd(end) : addMissingIncidentTime(store, { run, lines }, advised)
   const copyOf = started === null || started.run === run ? null : started.run
   const isUnreadable = broken !== null || started === null || copyOf !== null
-  const progress = finished === null && instead === null ? 'unfinished' : 'finished'
+  const progress = finished === null && instead === null && closed === null ? 'unfinished' : 'finished'
   const state = isUnreadable ? 'unreadable' : progress
   return {
     run,
@@ -107,6 +136,7 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
     replayed: state === 'unreadable' ? null : replayJournal(lines),
     ...(abandoned && { abandoned }),
     ...(supersededBy && { supersededBy }),
+    ...(closed && { closed }),
     ...(folder.shared && { shared: folder.shared }),
   }
 }
@@ -165,8 +195,16 @@ export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: 
  * prune, is planned again instead; a verification must be new to show the current state; and a simulated cluster ends
  * with its drill.
  */
-export const acceptsResume = ({ state, started, replayed, finished, abandoned, supersededBy }: RunSummary): boolean =>
-  (abandoned ?? supersededBy) !== undefined ||
+export const acceptsResume = ({
+  state,
+  started,
+  replayed,
+  finished,
+  abandoned,
+  supersededBy,
+  closed,
+}: RunSummary): boolean =>
+  (abandoned ?? supersededBy ?? closed) !== undefined ||
   (started !== null &&
     (started.platform === 'store' || started.platform === 'simulated' || getRunKind(started) === 'verification'))
     ? false
@@ -226,6 +264,8 @@ export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
       drill: started.mode === 'drill',
       recovered: hasRunRecovered(summary) && !isIncomplete(finished.verdict),
       ...(isIncomplete(finished.verdict) && { incomplete: true }),
+      incidentTime: finished.verdict.incidentTime,
+      isLossUpperBound: finished.verdict.isLossUpperBound,
       rtoSeconds,
       rpoRecords,
       rpoSeconds,

@@ -1,7 +1,14 @@
 // Renders the report of `kdr runs report`, a page of lessons learned, as one HTML file. The file loads nothing and runs
 // nothing: its content security policy forbids both, whatever a journal says.
 import { escapeHtml } from '../model/escaping.ts'
-import { formatElapsed, formatSeconds, hasObjectives, hasRunSucceeded } from './journal-summary.ts'
+import {
+  capitalizeSentence,
+  formatElapsed,
+  formatIncidentTime,
+  formatSeconds,
+  hasObjectives,
+  hasRunSucceeded,
+} from './journal-summary.ts'
 import { buildReportBlocks, formatReportTitle, formatUtcTimestamp, type ReportBlock, type ReportTable } from './page.ts'
 import { formatSpans, type IncidentReport, listTimedParts, type PhaseTime, type ReportSample } from './report-data.ts'
 import { findPeakSample, isBlindSample, isOutageSample, listSamplePeriods, type SampleMeasure } from './samples.ts'
@@ -169,17 +176,18 @@ const renderAxis = ({ ticks, at, length }: ChartScale): HtmlMarkup => {
   return html`<svg class="axis" height="20" aria-hidden="true">${ticks.map(renderTick)}</svg>`
 }
 
-/** Draws a bar that shows how much of the time target (`budget`) the run has used. */
-const renderRtoChart = ({ budget, kind }: IncidentReport): HtmlMarkup => {
+/** Draws a bar that shows how much of the time target (`budget`) the incident has used. */
+const renderRtoChart = ({ budget, kind, incidentTime }: IncidentReport): HtmlMarkup => {
   if (budget === null || !hasObjectives(kind)) return EMPTY_MARKUP
-  const { usedSeconds: used, targetSeconds: target } = budget
+  const time = incidentTime ?? { seconds: budget.usedSeconds, isLowerBound: false }
+  const [used, target] = [time.seconds, budget.targetSeconds]
   const scale = createScale(Math.max(used, target))
   const [inside, over] = [
     computeSpan(scale, 0, Math.min(used, target)),
     computeSpan(scale, target, Math.max(used, target)),
   ]
   const caption =
-    `${formatSeconds(used)} of the time target of ${formatSeconds(target)}: ` +
+    `${capitalizeSentence(formatIncidentTime(time))} of the time target of ${formatSeconds(target)}: ` +
     `${Math.round((used / target) * 100)} % used`
   const marks = [0.5, 0.8].map((share) => {
     const x = scale.at(target * share)

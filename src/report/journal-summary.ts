@@ -11,7 +11,7 @@ import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { decideLoss, formatLostRecords } from '../model/loss.ts'
 import { ABANDON_RUNBOOK_ID } from '../model/run-id.ts'
-import { isIncomplete, type RunVerdict } from '../model/verdict.ts'
+import { hasMissedRto, type IncidentTime, isIncomplete, type RunVerdict } from '../model/verdict.ts'
 import { formatDuration, parseInstant, plural } from '../units.ts'
 
 export type JournalLineOf<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
@@ -45,6 +45,9 @@ const isAboutStep =
     'key' in line && line.key === key && types.some((type) => type === line.type)
 
 export const formatSeconds = (seconds: number): string => formatDuration(seconds * 1000)
+
+export const formatIncidentTime = ({ seconds, isLowerBound }: Pick<IncidentTime, 'seconds' | 'isLowerBound'>): string =>
+  `${isLowerBound ? 'at least ' : ''}${formatSeconds(seconds)}`
 
 /** Formats the time since the start of the run in whole seconds. A time before the start gets a minus. */
 export const formatElapsed = (seconds: number): string => {
@@ -203,7 +206,7 @@ export const listRunCaveats = (
     isIncomplete(verdict) && 'the restore is incomplete',
     verdict.shortfalls.some(({ accepted }) => accepted) && 'gaps were accepted',
     end.exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
-    verdict.missedTargets.includes('rto') && 'time target missed',
+    hasMissedRto(verdict) && 'time target missed',
     verdict.missedTargets.includes('rpo') && lost === null && 'a target was missed',
   ])
 }
@@ -232,3 +235,9 @@ export const formatRunOutcome = (lines: readonly JournalLine[], finished: Journa
 /** Returns the outcome with its caveats, as in `recovered, 3 records lost`. */
 export const describeRunResult = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string =>
   [formatRunOutcome(lines, finished), ...listRunCaveats(lines, finished)].join(', ')
+
+/** Returns the result of an unfinished repair whose incident is over. */
+export const describeClosedRun = (
+  lines: readonly JournalLine[],
+  finished: JournalLineOf<'run.finished'> | null,
+): string => `${finished === null ? 'crashed' : describeRunResult(lines, finished)}, the incident is over`

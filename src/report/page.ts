@@ -1,11 +1,18 @@
 // Defines the order and the text of the report of `kdr runs report`, a page of lessons learned, as a list of blocks,
 // and renders these as Markdown. html.ts renders the same blocks as HTML.
 import { compact, unique } from '../collections.ts'
-import type { AchievedObjectives } from '../judgement/run-statistics.ts'
+import { type AchievedObjectives, STATISTIC_FIGURES } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { formatAcksLimit } from '../model/loss.ts'
 import { plural } from '../units.ts'
-import { capitalizeSentence, formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
+import {
+  capitalizeSentence,
+  formatElapsed,
+  formatIncidentTime,
+  formatSeconds,
+  hasObjectives,
+  secondsBetween,
+} from './journal-summary.ts'
 import { formatStepPosition } from './numbered-steps.ts'
 import {
   formatSpans,
@@ -53,18 +60,23 @@ const formatTimeOfDay = (at: string, { startedAt }: IncidentReport): string =>
   at.slice(0, 10) === startedAt?.slice(0, 10) ? at.slice(11, 19) : `${at.slice(0, 10)} ${at.slice(11, 19)}`
 
 /** Sums up the earlier runs or drills with their recovery times. `noun` is the word for one of them. */
-const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives, noun: string): string => {
+const describeEarlierRuns = ({ runs, recovered, incidentSeconds }: AchievedObjectives, noun: string): string => {
   if (runs === 0) return 'none on this machine'
-  const times =
-    rtoSeconds === null
-      ? ''
-      : `; last ${formatSeconds(rtoSeconds.last)}, median ${formatSeconds(rtoSeconds.median)}, ` +
-        `worst ${formatSeconds(rtoSeconds.worst)}`
+  const figures =
+    incidentSeconds &&
+    STATISTIC_FIGURES.map((name) => {
+      const isLowerBound = incidentSeconds.bounds?.includes(name) === true
+      return `${name} ${formatIncidentTime({ seconds: incidentSeconds[name], isLowerBound })}`
+    })
+  const times = figures === null ? '' : `; ${figures.join(', ')}`
   return `${recovered === runs ? plural(runs, noun) : `${recovered} of ${plural(runs, noun)} recovered`}${times}`
 }
 
-const describeLostAmount = ({ records, seconds, atLeast }: ReportLoss): string => {
-  const amounts = [...(records ? [`${records}`] : []), ...(seconds ? [`the records of ${formatSeconds(seconds)}`] : [])]
+const describeLostAmount = ({ records, seconds, atLeast, isUpperBound }: ReportLoss): string => {
+  const amounts = [
+    ...(records ? [`${records}`] : []),
+    ...(seconds ? [`the records of ${isUpperBound ? 'at most ' : ''}${formatSeconds(seconds)}`] : []),
+  ]
   if (amounts.length > 0) return `${atLeast ? 'at least ' : ''}${amounts.join(', ')}`
   return records === null && seconds === null ? 'not known' : 'none'
 }
@@ -79,11 +91,12 @@ const describeRpo = (loss: ReportLoss): string => {
   return `${summary}; loss accepted for ${partitions}`
 }
 
-const describeRto = ({ state }: IncidentReport, { usedSeconds, verified }: RtoUsage): string => {
-  if (verified) return formatSeconds(usedSeconds)
-  return state === 'finished'
-    ? `not recovered; the run ended after ${formatSeconds(usedSeconds)}`
-    : `${formatSeconds(usedSeconds)} so far`
+const describeRto = ({ state, incidentTime }: IncidentReport, { usedSeconds, verified }: RtoUsage): string => {
+  const own = formatSeconds(usedSeconds)
+  const both = incidentTime && `${formatIncidentTime(incidentTime)} since the failure (this run: ${own})`
+  if (verified) return both ?? own
+  if (incidentTime && incidentTime.seconds > usedSeconds) return `not recovered after ${both}`
+  return state === 'finished' ? `not recovered; the run ended after ${own}` : `${own} so far`
 }
 
 const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
@@ -97,7 +110,11 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   return compact([
     report.cause.text !== null && ['What failed', report.cause.text],
     cluster,
-    report.failedAt !== null && ['First node stopped', formatUtcTimestamp(report.failedAt)],
+    report.failedAt !== null && [
+      report.mode === 'drill' ? 'Fault injected' : 'First node stopped',
+      formatUtcTimestamp(report.failedAt),
+    ],
+    report.diedAt !== null && ['Cluster died', formatUtcTimestamp(report.diedAt)],
     ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
     ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
     ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],

@@ -2,7 +2,7 @@
 import type { StepPosition } from '../engine/outline.ts'
 import type { Effect } from '../engine/step.ts'
 import type { AchievedObjectives } from '../judgement/run-statistics.ts'
-import type { RunVerdict } from '../model/verdict.ts'
+import type { IncidentTime, RunVerdict } from '../model/verdict.ts'
 import { formatSeconds, type RunKind } from './journal-summary.ts'
 
 /** Something that happened during the run. `seconds` counts from the start of the run. */
@@ -73,6 +73,8 @@ export interface ReportLoss {
   readonly seconds: number | null
   /** More may be lost than the run could count. */
   readonly atLeast?: boolean
+  /** Nothing proves when the lost period ended. */
+  readonly isUpperBound?: true
   /** Writes with acks=1 may be lost without being counted. */
   readonly onlyAcksAll?: true
   /** The partitions whose loss the operator has accepted, or `all`. */
@@ -100,8 +102,11 @@ export interface IncidentReport {
   readonly missing: readonly string[]
   /** The time of the first alert as the operator gave it, or null if it was not given. */
   readonly detectedAt: string | null
-  /** When the first node of the incident stopped, if the platform knows it. */
+  /** When a drill broke the cluster, or the first node of the incident stopped, if the platform knows it. */
   readonly failedAt: string | null
+  /** For a rebuild, when the last broker stopped, if the platform knows it. */
+  readonly diedAt: string | null
+  readonly incidentTime: IncidentTime | null
   readonly startedAt: string | null
   readonly resolvedAt: string | null
   /** How much of the time target the run has used. */

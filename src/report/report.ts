@@ -6,6 +6,7 @@
 
 import { compact, isPlainObject, unique } from '../collections.ts'
 import { readLossSoFar } from '../engine/incident.ts'
+import { measureIncident } from '../engine/incident-time.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
 import { isRoutineResult, listUnreadableLogs, readLoss, readNoteKind, readRunEnd } from '../engine/old-journals.ts'
 import { kdr, spellCommands } from '../model/advice.ts'
@@ -16,11 +17,12 @@ import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
 import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
 import { formatInstant, type Instant, plural } from '../units.ts'
-import { buildIncidentTimeline, findFailureStart } from './incident-timeline.ts'
+import { buildIncidentTimeline, findClusterDeath } from './incident-timeline.ts'
 import {
   capitalizeSentence,
   describeStepFailure,
   findDrillFailure,
+  formatIncidentTime,
   formatRunOutcome,
   formatSeconds,
   formatStepName,
@@ -112,12 +114,15 @@ const describeLongestPart = (draft: IncidentReportDraft): string | null => {
 }
 
 const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
-  const { budget, loss } = draft
+  const { budget, loss, incidentTime } = draft
   if (budget === null || !hasObjectives(draft.kind)) return []
   const longest = describeLongestPart(draft)
   const hasMissedTarget = budget.usedSeconds > budget.targetSeconds
   return compact([
     hasMissedTarget && longest !== null && `Shorten the recovery: ${longest}`,
+    !hasMissedTarget &&
+      incidentTime?.isTargetMissed === true &&
+      `Begin sooner: ${formatSeconds(incidentTime.seconds - budget.usedSeconds)} passed before this run`,
     budget.answersSeconds >= 30 &&
       `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
     ((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0) && 'Back up more often, so that fewer records can be lost',
@@ -214,6 +219,7 @@ const computeLoss = (
     records: lostInDrill > 0 ? lostInDrill : provenLoss(loss.records || finished?.rpoRecords),
     seconds: provenLoss(finished?.rpoSeconds ?? lastLossWindow?.lossSeconds),
     accepted: finished?.lossAccepted ?? [],
+    ...(lastLossWindow?.isLossUpperBound && { isUpperBound: true }),
     ...(loss.onlyAcksAll && { onlyAcksAll: true }),
     ...((loss.kind === 'at-least' && lostInDrill === 0) || finished?.verdict?.shortfalls.length
       ? { atLeast: true }
@@ -240,7 +246,9 @@ const formatSummary = (
   const isTimed = hasObjectives(kind)
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is corrupted.'
-  const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
+  const [own, target] = [formatSeconds(budget.usedSeconds), isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : '']
+  const incidentTime = finished?.verdict?.incidentTime
+  const time = incidentTime ? `${formatIncidentTime(incidentTime)}${target} (this run: ${own})` : `${own}${target}`
   if (finished === null) return `Not finished after ${time}.`
 
   const outcome = formatRunOutcome(lines, finished)
@@ -254,11 +262,11 @@ const formatSummary = (
 
 /** Returns the sentence about the loss, or null for a declined or refused run that has found none. */
 const describeLoss = (
-  { records, seconds, atLeast, onlyAcksAll }: ReportLoss,
+  { records, seconds, atLeast, isUpperBound, onlyAcksAll }: ReportLoss,
   finished: ReportRequest['finished'],
 ): string | null => {
   if (records) return `${atLeast ? 'At least ' : ''}${plural(records, 'record was', 'records were')} lost.`
-  if (seconds) return `The records of ${formatSeconds(seconds)} were lost.`
+  if (seconds) return `The records of ${isUpperBound ? 'at most ' : ''}${formatSeconds(seconds)} were lost.`
   if (records === 0 || seconds === 0) return `No record${onlyAcksAll ? ' written with acks=all' : ''} was lost.`
   if (finished === null) return 'It is not known yet whether records were lost.'
   return ['declined', 'refused'].includes(finished.outcome) ? null : 'kdr cannot tell whether records were lost.'
@@ -280,6 +288,16 @@ const findProofTime = (
   return times.sort((one, other) => distance(one) - distance(other))[0] ?? null
 }
 
+/** Returns the time in the run's verdict. A run that has not recovered may have none, and is measured up to its end. */
+const findIncidentTime = (
+  { lines, finished, incidentRuns = [] }: ReportRequest,
+  { verified, usedSeconds }: RtoUsage,
+) => {
+  const stored = finished?.verdict?.incidentTime ?? null
+  if (stored !== null || verified || finished?.verdict?.cause === 'nothing-to-recover') return stored
+  return measureIncident(lines, incidentRuns, { seconds: usedSeconds, running: null, isOver: false }) ?? null
+}
+
 const getReportState = ({ unreadable, finished }: ReportRequest): IncidentReport['state'] => {
   if (unreadable !== null) return 'unreadable'
   return finished === null ? 'unfinished' : 'finished'
@@ -297,6 +315,8 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   const caveats = finished === null ? [] : listRunCaveats(lines, finished)
   const budget = started === undefined ? null : computeRtoUsage(lines, started, finished)
   const loss = started === undefined ? null : computeLoss(lines, started, finished)
+  const incidentTime = budget && findIncidentTime(request, budget)
+  const failedAt = incidentTime?.failedAt ?? null
   const draft = {
     schema: 'kdr/report/1' as const,
     run,
@@ -315,14 +335,16 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     caveats,
     verdict: finished?.verdict ?? null,
     missing: listJournalGaps(request),
-    failedAt: findFailureStart([...incidentRuns, lines]),
+    failedAt,
+    diedAt: findClusterDeath([...incidentRuns, lines]),
+    incidentTime,
     detectedAt: detected === null ? null : formatInstant(detected),
     startedAt: started?.at ?? null,
     resolvedAt: started !== undefined && budget?.verified === true ? findProofTime(lines, started, budget) : null,
     budget,
     loss,
     earlier,
-    timeline: buildIncidentTimeline(lines, incidentRuns, detected),
+    timeline: buildIncidentTimeline(lines, incidentRuns, detected, failedAt),
     phases: computePhaseTimes(lines),
     steps: computeStepTimes(lines),
     stoppedAt: findCurrentStep(lines) ?? null,

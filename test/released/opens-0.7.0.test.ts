@@ -44,6 +44,11 @@ it('reads two runs as one incident', () => {
   const runs = listRunSummaries(createFileRunStore(at('incident'))).filter(({ run }) => run.includes('single-broker'))
   expect(runs.map(({ finished }) => finished?.exitCode)).toEqual([0, 4])
   expect(listJoinedRuns(runs[0]!)).toEqual([runs[1]!.run])
+
+  const [{ started, finished }, first] = [runs[0]!, runs[1]!]
+  const seconds = (Date.parse(started!.at) - Date.parse(first.started!.at)) / 1000 + finished!.rtoSeconds!
+  expect(finished?.verdict.incidentTime).toMatchObject({ seconds: expect.closeTo(seconds), isLowerBound: true })
+  expect(first.closed).toEqual({ by: started?.run })
 })
 
 describe('a restore of small batches that a share group has not finished', () => {

@@ -37,6 +37,7 @@ import type { AcknowledgedRecord } from './inspector.ts'
 import { handOverRecords } from './ledger.ts'
 import type { MisbehaviourOptions } from './misbehaviour.ts'
 import { diagnoseComposed, operate } from './operations.ts'
+import { checkSameFigures } from './same-figures.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 /** Most of a run is polling, which is not under test here. */
@@ -276,6 +277,7 @@ export const runChaosCase = async (
   const balance = readBalance(accepted)
   const harms = [...judgeKeptRecords(balance), ...listHarms(after, wasEmptied)]
   claims.push(...checkResultClaims(after, result), ...judgeStatedLoss(events, balance))
+  claims.push(...checkSameFigures(after.beside().store, events))
   // A crash that was planned for the recovery must not hit these.
   const later = after.reboot()
   claims.push(...(await checkDiagnosisClaims(later)))

@@ -12,6 +12,7 @@ import { listProblems } from './false-claims.ts'
 import { composeRun } from './harness.ts'
 import { handOverRecords } from './ledger.ts'
 import { diagnoseComposed, operate } from './operations.ts'
+import { checkSameFigures } from './same-figures.ts'
 import type { Simulation } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(5), heartbeat: seconds(60) }
@@ -77,7 +78,15 @@ export const followNext = async (
   const readBalance = handOverRecords(simulation)
   const finish = (end: FollowedAdvice['end'], ...more: string[]) => {
     const broken = end === 'healthy' ? listProblems(simulation) : []
-    return { story, end, problems: [...judgeIncident({ events, balance: readBalance(), broken }), ...more] }
+    return {
+      story,
+      end,
+      problems: [
+        ...judgeIncident({ events, balance: readBalance(), broken }),
+        ...checkSameFigures(simulation.store, events),
+        ...more,
+      ],
+    }
   }
   let advice: string | null = null
   for (let commands = 0; ; commands += 1) {

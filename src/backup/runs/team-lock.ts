@@ -24,7 +24,7 @@ export const TEAM_LOCK_RENEWAL_MS: Millis = seconds(15)
  */
 const SILENCE_MS: Millis = 4 * TEAM_LOCK_RENEWAL_MS
 
-export const toTeamLockName = (target: Pick<TargetIdentity, 'platform' | 'identity'>): string =>
+export const toTeamLockName = (target: Parameters<typeof toSharedIdentity>[0]): string =>
   `${TEAM_LOCKS_FOLDER}${createHash('sha256').update(toSharedIdentity(target)).digest('hex').slice(0, 32)}`
 
 export interface TeamLockClaim extends Pick<TargetIdentity, 'platform' | 'cluster'> {

@@ -49,7 +49,7 @@ export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   [['high watermark'], 'The offset up to which every replica in sync has the records. Consumers read no further.'],
   [
     ['incident'],
-    'The runs that one failure of a cluster has needed. They share one count of lost records. ' +
+    'The runs that one failure of a cluster has needed. They share one time and one count of lost records. ' +
       'An incident ends when kdr sees the cluster healthy, or after 24 h without a run.',
   ],
   [
@@ -93,7 +93,7 @@ export const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   ],
   [['receipt'], 'What a change has returned. The journal keeps it where kdr cannot see the result in the cluster.'],
   [['rpo'], 'Recovery point objective: how much may be lost, as a number of records or as a time.'],
-  [['rto'], 'Recovery time objective: how long a recovery may take, from its start until it is verified.'],
+  [['rto'], 'Recovery time objective: how long it may take from a failure until the recovery is verified.'],
   [['run'], 'One recovery, restore or failover, with an id and a journal. kdr runs list shows all runs.'],
   [
     ['saved state'],

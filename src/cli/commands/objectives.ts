@@ -9,6 +9,7 @@ import {
   type AchievedObjectives,
   computeAchievedObjectives,
   type RunStatistic,
+  STATISTIC_FIGURES,
 } from '../../judgement/run-statistics.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { withObjectives } from '../../model/objectives.ts'
@@ -44,12 +45,20 @@ interface ObjectiveRow {
 const formatRunCount = ({ runs, recovered }: AchievedObjectives, noun: string): string =>
   runs === recovered ? plural(runs, noun) : `${recovered} of ${plural(runs, noun)}`
 
-const formatFigures = (statistic: RunStatistic | null, format: (value: number) => string): readonly string[] =>
-  statistic === null ? ['-', '-', '-'] : [format(statistic.last), format(statistic.median), format(statistic.worst)]
+/** `sign` stands before a figure that is only a bound. */
+const formatFigures = (
+  statistic: RunStatistic | null,
+  format: (value: number) => string,
+  sign = '',
+): readonly string[] =>
+  STATISTIC_FIGURES.map((name) =>
+    statistic === null ? '-' : `${statistic.bounds?.includes(name) ? sign : ''}${format(statistic[name])}`,
+  )
 
 interface ObjectiveColumns {
   readonly target: string
   readonly figures: (achieved: AchievedObjectives) => readonly string[]
+  readonly secondLine?: (achieved: AchievedObjectives) => readonly string[] | null
 }
 
 const formatObjectiveTable = (
@@ -60,10 +69,11 @@ const formatObjectiveTable = (
     ['SCENARIO', 'TARGET', 'IN', 'LAST', 'MEDIAN', 'WORST'],
     ...rows.flatMap((row) => {
       const columns = getColumns(row)
-      const lines = compact([
-        row.runs.runs !== 0 && [formatRunCount(row.runs, 'run'), ...columns.figures(row.runs)],
-        row.drills.runs !== 0 && [formatRunCount(row.drills, 'drill'), ...columns.figures(row.drills)],
-      ])
+      const listLines = (achieved: AchievedObjectives, noun: string) =>
+        achieved.runs === 0
+          ? []
+          : compact([[formatRunCount(achieved, noun), ...columns.figures(achieved)], columns.secondLine?.(achieved)])
+      const lines = [...listLines(row.runs, 'run'), ...listLines(row.drills, 'drill')]
       return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) =>
         at === 0 ? [row.scenario, columns.target, ...line] : ['', '', ...line],
       )
@@ -72,7 +82,8 @@ const formatObjectiveTable = (
 
 const getRtoColumns = ({ rtoTargetSeconds }: ObjectiveRow): ObjectiveColumns => ({
   target: formatDurationSeconds(rtoTargetSeconds),
-  figures: ({ rtoSeconds }) => formatFigures(rtoSeconds, formatDurationSeconds),
+  figures: ({ incidentSeconds }) => formatFigures(incidentSeconds, formatDurationSeconds, '≥'),
+  secondLine: ({ rtoSeconds }) => rtoSeconds && ['run alone', ...formatFigures(rtoSeconds, formatDurationSeconds)],
 })
 
 /** Returns the columns for the loss. Its target is either a number of records or a period of time. */
@@ -84,7 +95,10 @@ const getRpoColumns = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): Ob
       }
     : {
         target: formatDurationSeconds(rpoTargetSeconds),
-        figures: ({ rpoSeconds }) => formatFigures(rpoSeconds, formatDurationSeconds),
+        figures: ({ rpoSeconds, rpoRecords }) =>
+          rpoSeconds === null
+            ? formatFigures(rpoRecords, (count) => plural(count, 'record'))
+            : formatFigures(rpoSeconds, formatDurationSeconds, '≤'),
       }
 
 const noteUnverifiedRuns = (): readonly Message[] => [
@@ -96,6 +110,9 @@ const noteUnverifiedRuns = (): readonly Message[] => [
 export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly Message[] => [
   'Recovery time; its target is the RTO',
   ...formatObjectiveTable(rows, getRtoColumns),
+  ...(rows.some(({ runs, drills }) => runs.recovered + drills.recovered > 0)
+    ? ['The time counts from the failure. With ≥, the incident lasted at least so long.']
+    : []),
   '',
   'Records lost, as a number or as a period; their target is the RPO',
   ...formatObjectiveTable(rows, getRpoColumns),

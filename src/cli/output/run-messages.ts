@@ -11,6 +11,7 @@ import { formatAcksLimit, formatLostRecords, isLossFound } from '../../model/los
 import {
   type FollowUp,
   formatFollowUp,
+  hasMissedRto,
   isIncomplete,
   listOwnStepRemarks,
   listShownFollowUps,
@@ -22,6 +23,7 @@ import {
   capitalizeSentence,
   describePageDelivery,
   type FinishedRun,
+  formatIncidentTime,
   getRunKind,
   hasObjectives,
   hasRunSucceeded,
@@ -154,7 +156,7 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
   if (cause === 'loss-unknown')
     return `RECOVERED, but ${readLoss(finished).records ? '' : 'kdr cannot tell whether '}records were lost`
 
-  return finished.outcome === 'recovered' && missedTargets.length > 0
+  return finished.outcome === 'recovered' && (missedTargets.length > 0 || hasMissedRto(finished.verdict))
     ? 'RECOVERED and verified, but a target was missed'
     : getOutcomeLabel(finished.outcome)
 }
@@ -187,33 +189,51 @@ const formatRpoVerdict = (lost: number, target: number | null, isMet: boolean): 
 /** The ending explains its time if the run has lasted this much longer. */
 const MIN_UNCOUNTED_SECONDS = 5
 
-/** Says how long the incident has lasted, if earlier runs have tried to repair the same failure. */
-const formatIncidentTime = (
-  { verdict, rtoSeconds }: FinishedRun,
-  started: RunEventOfType<'run.started'>,
-): string | null => {
-  const earlierSeconds = secondsBetween(verdict.incident?.startedAt ?? started.at, started.at)
-  if (rtoSeconds === null || !(earlierSeconds > 0)) return null
-  const total = earlierSeconds + rtoSeconds
-  return `Incident: ${formatDurationSeconds(total)} since its first run${total > started.rtoTargetSeconds ? ': TARGET MISSED' : ''}`
-}
-
-/** Formats the line `Time:`. Only a verified recovery meets or misses its target; other runs show the time so far. */
+/**
+ * Formats the time of the incident, and then that of the run. Only a verified recovery meets or misses its target; other
+ * runs show the time so far.
+ */
 const formatTimeResult = (finished: FinishedRun, started: RunEventOfType<'run.started'>): readonly string[] => {
-  const { rtoSeconds } = finished
+  const { rtoSeconds, verdict } = finished
+  const { incidentTime } = verdict
   const rto = `RTO ${formatDurationSeconds(started.rtoTargetSeconds)}`
-  const elapsed = Date.parse(finished.at) - Date.parse(started.at)
-  if (rtoSeconds === null || !hasVerifiedRecovery(finished))
-    return Number.isNaN(elapsed) ? [] : [`Time: ${formatDuration(elapsed)} so far; ${rto}`]
+  const elapsed = secondsBetween(started.at, finished.at)
+  if (rtoSeconds === null || !hasVerifiedRecovery(finished)) {
+    if (Number.isNaN(elapsed)) return []
+    return incidentTime && incidentTime.seconds > elapsed
+      ? [`Time: ${formatIncidentTime(incidentTime)} so far (this run: ${formatDurationSeconds(elapsed)}); ${rto}`]
+      : [`Time: ${formatDurationSeconds(elapsed)} so far; ${rto}`]
+  }
 
-  const verdict = finished.verdict.missedTargets.includes('rto') ? 'TARGET MISSED' : 'target met'
-  const scope = elapsed / 1000 - rtoSeconds >= MIN_UNCOUNTED_SECONDS ? ' (counted until the checks passed)' : ''
-  const past = formatPastRtos(started.pastRunsSeconds)
+  const isMissed = hasMissedRto(verdict)
+  const judged = `${rto}: ${isMissed ? 'TARGET MISSED' : 'target met'}`
+  const own = formatDurationSeconds(rtoSeconds)
+  const scope = elapsed - rtoSeconds >= MIN_UNCOUNTED_SECONDS ? ' (counted until the checks passed)' : ''
+  const pastRtos = formatPastRtos(started.pastRunsSeconds)
+  const past = pastRtos && capitalizeSentence(pastRtos)
+  if (incidentTime === undefined) return compact([`Time: ${own}; ${judged}${scope}`, past])
+
+  const isUndecided = incidentTime.isLowerBound && !isMissed
   return compact([
-    `Time: ${formatDurationSeconds(rtoSeconds)}; ${rto}: ${verdict}${scope}`,
-    formatIncidentTime(finished, started) ?? (past && capitalizeSentence(past)),
+    `Time: ${formatIncidentTime(incidentTime)} since the failure; ${isUndecided ? rto : judged}`,
+    `This run: ${own}${isUndecided ? ', which met the target' : ''}${scope}`,
+    isMissed &&
+      !verdict.missedTargets.includes('rto') &&
+      'The exit code follows the time of this run, not that of the incident',
+    past,
   ])
 }
+
+/** Whether the RPO is a period, although the run has only counted records. */
+const countsAgainstPeriod = (
+  { rpoSeconds }: FinishedRun,
+  { rpoTargetSeconds }: RunEventOfType<'run.started'>,
+): boolean => typeof rpoTargetSeconds === 'number' && typeof rpoSeconds !== 'number'
+
+const explainMissedPeriod = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string | null =>
+  countsAgainstPeriod(finished, started) && finished.verdict.missedTargets.includes('rpo') && readLoss(finished).records
+    ? 'kdr does not know when the lost records were written, so any loss misses a target that is a period'
+    : null
 
 /** Describes the lost data for the line `Loss:`, with its comparison to the RPO. */
 const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.started'>): string => {
@@ -233,13 +253,11 @@ const describeLoss = (finished: FinishedRun, started: RunEventOfType<'run.starte
     const period = `${judged.isLossUpperBound ? 'at most ' : ''}${formatLostPeriod(rpoSeconds)}`
     return `${compact([records, period]).join(', ')}${acceptance}${verdict}`
   }
-  if (records !== null) {
-    const target = started.rpoTargetRecords
-    const isMissed = target !== null && judged.missedTargets.includes('rpo')
-    const count = `${records}${formatAcksLimit(loss)}`
-    return isMissed ? `${count}; RPO ${plural(target, 'record')}: TARGET MISSED` : count
-  }
-  if (loss.kind === 'none') return `none${formatAcksLimit(loss)}`
+  const rpo = `; RPO ${formatRpoTarget(started)}`
+  if (records !== null)
+    return `${records}${formatAcksLimit(loss)}${judged.missedTargets.includes('rpo') ? `${rpo}: TARGET MISSED` : ''}`
+  if (loss.kind === 'none')
+    return `none${formatAcksLimit(loss)}${isFinal && countsAgainstPeriod(finished, started) ? `${rpo}: target met` : ''}`
   return loss.why !== null || isIncomplete(judged) ? 'not known' : 'not measured'
 }
 
@@ -308,6 +326,7 @@ const formatRunResult = (
     (isMeasured || (kind === 'abandon' && isLossFound(readLoss(finished)))) &&
       started !== null &&
       `Loss: ${describeLoss(finished, started)}`,
+    isMeasured && explainMissedPeriod(finished, started),
     isMeasured && formatEarlierRuns(finished),
   ])
 }

@@ -1,5 +1,6 @@
 // Implements the ports of a diagnosis for one command line.
 
+import { readHealthyAt } from '../../backup/runs/incident-ends.ts'
 import { resolveConfiguredStore } from '../../config/backup.ts'
 import type { DiagnosisPorts } from '../../operations/ports.ts'
 import type { Invocation } from '../invocation.ts'
@@ -29,5 +30,5 @@ export const openDiagnosisPorts = (invocation: Invocation, runs?: RunHistoryWatc
     runs && !cluster
       ? runs.read()
       : openRunHistory(cluster ? withClusterName(invocation, cluster) : invocation, { quick: true }),
-  readHealthyAt: async (target) => (await import('./incident.ts')).readHealthyAt(invocation.env, target),
+  readHealthyAt: async (target) => readHealthyAt((await openLocalState(invocation.env)).store, target),
 })

@@ -203,7 +203,7 @@ export const mergeRunHistory = (
       `no key of this machine opens ${plural(encrypted.length, 'encrypted run')} in the store; the latest is ${encrypted[0]}`,
   ])
 
-  const history: RunHistory = { store: { create: local.create, find, list }, views, encrypted, notes, inspectLock }
+  const history: RunHistory = { store: { ...local, find, list }, views, encrypted, notes, inspectLock }
   return history
 }
 

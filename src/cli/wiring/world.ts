@@ -10,10 +10,9 @@ import { type KdrError, usageError } from '../../errors.ts'
 import type { KafkaLogin } from '../../model/connection.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import type { ChosenCluster, LocalState, World } from '../../operations/world.ts'
-import type { StateFiles } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier, OwnStepExecutor } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
-import type { Instant, Millis } from '../../units.ts'
+import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { refineSelection, registerPublicNames } from '../terminal.ts'
 import { buildConfigRequest, getLabsFolder, type LabLookup } from './cluster-names.ts'
@@ -37,10 +36,6 @@ export const openLocalState = async (env: Invocation['env']): Promise<LocalState
   ])
   return { store: createFileRunStore(resolveStateDir(env)), clock: systemClock, actor: getLocalActor() }
 }
-
-/** Opens the files that record when a command last found each cluster healthy again after a failure. */
-export const openIncidentEnds = async (env: Invocation['env']): Promise<StateFiles<Instant>> =>
-  (await import('../../adapters/system/run-store.ts')).openStateFiles(`${resolveStateDir(env)}/incident-ends`)
 
 /** Returns the object that identifies this process, and tells whether another local process is still alive. */
 export const loadLocalProcesses = async () =>

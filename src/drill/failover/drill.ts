@@ -22,7 +22,7 @@ import { getMirrorDirection, type PairPorts, type PairSide } from '../../ports/p
 import { poll, retry } from '../../ports/retry.ts'
 import type { PairSideWriter } from '../../ports/world.ts'
 import { readMirrorLink } from '../../survey/mirror/pair-state.ts'
-import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { formatDuration, formatInstant, type Millis, minutes, seconds } from '../../units.ts'
 import { createPhaseTimer } from '../drill.ts'
 import { readTopicRecords } from '../ledger.ts'
 import type { DrillReport } from '../report.ts'
@@ -48,6 +48,7 @@ export interface PairDrillRequest {
   readonly move: (
     kind: PairRunKind,
     events: EventSink,
+    faultAt?: string,
   ) => Promise<{
     readonly result: Pick<RunResult, 'run' | 'outcome' | 'rtoSeconds' | 'why'>
     readonly claims: MoveClaims | null
@@ -87,6 +88,8 @@ class PairDrill {
   readonly #findings: string[] = []
   readonly #claims: MoveClaims[] = []
   readonly #runs: PairDrillResult['runs'][number][] = []
+  /** When the drill killed the primary. */
+  #faultAt: string | undefined
   #active: DrillSide
 
   constructor(request: PairDrillRequest) {
@@ -223,7 +226,9 @@ class PairDrill {
       waits.push(suppressUnhandledRejection(awaitClients()))
     }
 
-    const { result, claims } = await this.#timer.timed(kind, () => this.#request.move(kind, events))
+    const { result, claims } = await this.#timer.timed(kind, () =>
+      this.#request.move(kind, events, kind === 'failover' ? this.#faultAt : undefined),
+    )
     this.#request.signal.throwIfAborted()
     await Promise.all(waits)
     this.#runs.push({ scenario: kind, ...pick(result, ['run', 'outcome', 'rtoSeconds']) })
@@ -239,6 +244,7 @@ class PairDrill {
     const { faults, signal } = this.#request
     const mirrorFaults = fault === 'kill-primary' ? [] : await faults.inject(fault, {}, signal)
     if (fault !== 'kill-primary') await this.#sleep(MIRROR_OUTAGE_MS)
+    this.#faultAt = formatInstant(this.#a.side.ports.clock.now())
     const brokers = await faults.inject('kill-primary', {}, signal)
     // Restore the network link, so that the mirror finds the primary dead instead of hanging.
     if (fault === 'freeze-link') await faults.inject('thaw-link', {}, signal)

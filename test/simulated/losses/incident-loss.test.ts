@@ -1,12 +1,16 @@
 // A loss belongs to the incident: the run that finds it journals it, later runs carry it, and the next incident does not.
 import { describe, expect, it } from 'vitest'
+import { openStateFiles } from '../../../src/adapters/system/run-store.ts'
+import { readHealthyAt } from '../../../src/backup/runs/incident-ends.ts'
 import type { Invocation } from '../../../src/cli/invocation.ts'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
-import { endIncident, readHealthyAt } from '../../../src/cli/run/incident.ts'
+import { endIncident } from '../../../src/cli/run/incident.ts'
+import { resolveObjectives } from '../../../src/config/objectives.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { findIncidentRuns } from '../../../src/engine/incident.ts'
 import type { Approver } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { withObjectives } from '../../../src/model/objectives.ts'
 import { DIAGNOSIS_ASPECTS } from '../../../src/model/survey.ts'
 import { readRunSummary } from '../../../src/report/history.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
@@ -18,6 +22,7 @@ import { createTestFolder } from '../../helpers/temp-folder.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, makeGrantApprover, openSimulation } from '../harness.ts'
 import { recoverAlone } from '../recover-alone.ts'
+import { checkSameFigures } from '../same-figures.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
 const AT = { topic: 'orders', partition: 0 }
@@ -54,6 +59,7 @@ const recover = async (simulation: Simulation, given: Parameters<typeof composeR
   // A run that stops at a declined start leaves the earlier brokers of that group starting.
   if (result.exit === 'stopped') await simulation.clock.sleep(seconds(30))
   const summary = readRunSummary(simulation.store, result.run)
+  expect(checkSameFigures(simulation.store, summary.lines)).toEqual([])
   const report = buildIncidentReport({ ...summary, unreadable: null, detected: null, earlier: null, next: null })
   const ending = summary.finished && formatRunEnding(summary.finished, summary.started).join('\n')
   return { ...result, ending, report: report.summary }
@@ -88,6 +94,21 @@ describe.each(['zookeeper', 'kraft'] as const)(
       }
     }
     const loss = { kind: 'at-least', records: 4, partitions: { 'orders-0': 4 } }
+
+    it('misses an RPO that is a period, which a run without a loss meets', async () => {
+      const scenario = withObjectives(multiBrokerRunbook, resolveObjectives({ 'multi-broker': { rpo: '5 minutes' } }))
+      const { simulation } = await loseFourRecords()
+      const { exit, ending } = await recover(simulation, { scenario, approver: createDrillApprover(true) })
+      expect([exit, ending]).toEqual([
+        'breached',
+        expect.stringContaining('4 records; RPO 5 min: TARGET MISSED\nkdr does not know when'),
+      ])
+      await kill(simulation, 3, 2)
+      expect(await recover(simulation, { scenario })).toMatchObject({
+        ...NONE,
+        ending: expect.stringContaining('Loss: none; RPO 5 min: target met'),
+      })
+    })
 
     it('is reported, and counted once, by every run of the incident, but not by the next incident', async () => {
       const { simulation, first } = await stopHalfWay()
@@ -189,18 +210,14 @@ describe.each(['zookeeper', 'kraft'] as const)(
 
     it('is no longer carried over once a diagnosis finds the cluster healthy, or after a day', async () => {
       const { simulation } = await stopHalfWay()
-      const { store, clock, ports } = simulation
-      const home = createTestFolder('incident')
+      const { clock, ports } = simulation
+      const store = { ...simulation.store, incidentEnds: openStateFiles<number>(createTestFolder('incident')) }
       const printed: string[] = []
       const terminal = { columns: 200, err: (line: string) => printed.push(line) }
-      const invocation = { env: { XDG_STATE_HOME: home }, terminal } as unknown as Invocation
+      const invocation = { terminal } as unknown as Invocation
       const target = await ports.platform.identity(NO_ABORT)
       const countOpenRuns = async (later = 0) =>
-        findIncidentRuns(
-          { runs: store, healthyAt: await readHealthyAt(invocation.env, target) },
-          target,
-          clock.now() + later,
-        ).length
+        findIncidentRuns({ runs: store, healthyAt: readHealthyAt(store, target) }, target, clock.now() + later).length
       const diagnose = async () => {
         const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
         return endIncident(invocation, store, survey, diagnoseCluster(survey))

@@ -1,5 +1,6 @@
-// The report of a run tells the whole incident.
+// Every command tells the whole incident: its beginning, its time and its end.
 import { expect, it } from 'vitest'
+import { known } from '../../../src/model/known.ts'
 import { formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -22,4 +23,68 @@ it('begins with the stop of the broker, and includes a run that changed nothing'
   expect(timeline.map(({ text }: { text: string }) => text).join('\n')).toMatch(
     /^kafka\d stopped\nEarlier run: .*started kdr.*\n(Earlier run: .*\n)+(?!Earlier).*started kdr/,
   )
+})
+
+const RECOVER = 'recover single-broker --allow restart,change'
+
+/** Kills a broker of a cluster whose RTO is 2 min. */
+const stage = async () => {
+  const { kdr, deploy, configure } = openCommandLine()
+  configure({ objectives: { 'single-broker': { rto: '2m' } } })
+  const { ports, write, faults } = deploy()
+  // kdr neither resumes nor counts the runs on a cluster that calls itself simulated.
+  Object.assign(ports.platform, { identity: async () => ({ platform: 'process', cluster: 'prod', identity: 'lab' }) })
+  await faults.inject('kill-broker', {}, NO_ABORT)
+  const failOnce = async () => {
+    const { start } = write.platform
+    Object.assign(write.platform, { start: () => Promise.reject(new Error('it is broken')) })
+    const { run } = JSON.parse((await kdr(`${RECOVER} -o json`)).out)
+    Object.assign(write.platform, { start })
+    expect((await kdr('runs list')).text).toContain('can be resumed')
+    return run as string
+  }
+  return { kdr, ports, failOnce }
+}
+
+it('misses the RTO everywhere after a late start, and keeps the exit code of the run', async () => {
+  const { kdr, ports } = await stage()
+  reportStopTimes(ports)
+  await ports.clock.sleep(minutes(4))
+  const { code, text } = await kdr(RECOVER)
+  const [, time, own] =
+    /Time: (4 min \d+ s) since the failure; RTO 2 min: TARGET MISSED This run: (\S+ s)/.exec(text) ?? []
+  expect([code, text]).toEqual([0, expect.stringContaining('The exit code follows the time of this run')])
+  for (const command of ['runs show', 'runs report', 'objectives']) {
+    const shown = (await kdr(command)).text
+    expect(shown).toMatch(new RegExp(`${time}.*${own}`))
+    expect(shown).not.toMatch(/target met|met the target/)
+  }
+  const { rtoSeconds, verdict } = JSON.parse((await kdr('runs show -o json')).out)
+  expect(rtoSeconds).toBeLessThan(120)
+  expect(verdict).toMatchObject({ missedTargets: [], incidentTime: { isTargetMissed: true } })
+})
+
+it.each([
+  [0, /Time: \S+ s since the failure; RTO 2 min: target met This run/],
+  [7, /Time: at least \S+ s since the failure; RTO 2 min This run: \S+ s, which met the target/],
+])('judges a quick recovery after %i restarts by the platform', async (restarts, ending) => {
+  const { kdr, ports } = await stage()
+  reportStopTimes(ports, { restarts: known(restarts, 'test') })
+  expect((await kdr(RECOVER)).text).toMatch(ending)
+})
+
+it.each(['a later run', 'verify system', 'diagnose'])('closes a failed repair after %s', async (end) => {
+  const { kdr, ports, failOnce } = await stage()
+  const run = await failOnce()
+  if (end === 'a later run') await kdr(RECOVER)
+  else {
+    // This machine does not learn of the run on the other one, as after a repair by hand.
+    await kdr(RECOVER, 'other')
+    await ports.clock.sleep(minutes(15))
+    expect((await kdr(end)).text).not.toContain('Next: kdr runs resume')
+  }
+  for (const command of ['runs list', `runs show ${run}`, `runs report ${run}`, `runs handover ${run}`, 'diagnose'])
+    expect((await kdr(command)).text, command).not.toMatch(/runs resume|can be resumed|Unfinished/)
+  expect((await kdr('runs list')).text).toContain('failed, the incident is over')
+  expect((await kdr('runs resume')).text).toContain('there is no unfinished run')
 })

@@ -17,6 +17,7 @@ import { sampleUnknownVariants } from '../../helpers/repetitions.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
 import { runDrill } from '../operations.ts'
+import { checkSameFigures } from '../same-figures.ts'
 import type { Simulation } from '../simulation.ts'
 
 const MODES = ['zookeeper', 'kraft'] as const
@@ -92,6 +93,11 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
     })
     expect(report.problems).toEqual([])
     expect(report.ledger.lost).toBe(0)
+    // A drill knows the time of its fault.
+    if (report.outcome === 'recovered') {
+      expect(report.incidentTime?.isLowerBound).toBe(false)
+      expect(report.incidentTime?.seconds).toBeGreaterThan(report.rtoSeconds!)
+    }
     expect(listViolations(simulation)).toEqual([])
   })
 
@@ -101,7 +107,7 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
       const simulation = worldOf(mode)
       const said = entry.drill.faults[fault] ?? {}
       const expects = said.refusedOn?.includes('simulated') === true ? { ...said, outcome: 'refused' as const } : said
-      const { deps } = await depsFor(entry, simulation, {
+      const { deps, events } = await depsFor(entry, simulation, {
         approver: createDrillApprover(expects.loses ?? expects.grantsLoss),
       })
       const keep = (name: string, text: string) => {
@@ -120,6 +126,7 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
         before: [],
       })
       expect(report.problems, fault).toEqual([])
+      expect(checkSameFigures(simulation.store, events), fault).toEqual([])
       if (expects.loses !== true) expect(report.ledger.lost, fault).toBe(0)
     }
   })

@@ -115,9 +115,17 @@ describe('a run that was stopped after a verification', () => {
 })
 
 it.each([
-  ['000001', 'good', 'Recovered and verified, in 12 s of 10 min. No record was lost.'],
-  ['000002', 'warn', 'Recovered and verified, in 12 s of 10 min, but: the drill failed. 4 records were lost.'],
-  ['000004', 'warn', 'Recovered and verified, in 12 s of 10 min. The records of 30 s were lost.'],
+  ['000001', 'good', 'Recovered and verified, in at least 12 s of 10 min (this run: 12 s). No record was lost.'],
+  [
+    '000002',
+    'warn',
+    'Recovered and verified, in at least 12 s of 10 min (this run: 12 s), but: the drill failed. 4 records were lost.',
+  ],
+  [
+    '000004',
+    'warn',
+    'Recovered and verified, in at least 12 s of 10 min (this run: 12 s). The records of 30 s were lost.',
+  ],
   ['000005', 'good', 'Passed.'],
   ['000006', 'good', 'Test delivered.'],
 ])('gives the HTML report of run %s a headline with the style "%s"', async (run, mood, summary) => {
@@ -142,7 +150,7 @@ it("kdr objectives compares the failovers of a cluster pair with that pair's obj
   const shop = { clusters: { a: 'east', b: 'west' }, mirror: { manual: true }, objectives: { rto: '2m', rpo: '30s' } }
   writeFileSync(config, JSON.stringify({ clusters: { east: cluster, west: cluster }, pairs: { shop } }))
   const shown = await own(['objectives', '--config', config, '--cluster', 'west']).finally(own.remove)
-  expect(shown.out, shown.err).toMatch(/^failover +2 min +1 run +12 s[\s\S]*^failover +30 s +1 run/m)
+  expect(shown.out, shown.err).toMatch(/^failover +2 min +1 run +≥12 s[\s\S]*^failover +30 s +1 run/m)
   expect(shown.out).toMatch(/^failback +4 h +no run yet/m)
 })
 

@@ -195,10 +195,15 @@ const diagnose = async (
   let previous: ClientView | undefined
 
   const poll = async (signal: AbortSignal): Promise<DiagnosisView> => {
-    const diagnosed = await diagnoseAndAdvise({ world, signal, previous, selection: terminal.selection }, ports)
+    const request = { world, signal, previous, selection: terminal.selection }
+    const diagnosed = await diagnoseAndAdvise(request, ports)
     previous = diagnosed.clientView
     await endDiagnosedIncident(invocation, diagnosed)
-    return diagnosed
+    const { runs, openRun, survey } = diagnosed
+    if (runs === undefined || openRun?.state !== 'stopped' || openRun.hasDeletedSet) return diagnosed
+    // The end of the incident may have closed that run, and its advice is then out of date.
+    const isClosed = (await import('../../run/incident.ts')).noteIfClosed(invocation, runs, openRun.id)
+    return isClosed ? diagnoseAndAdvise({ ...request, survey }, ports) : diagnosed
   }
 
   if (interval !== null)

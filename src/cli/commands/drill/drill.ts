@@ -23,6 +23,7 @@ import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
+import { formatIncidentTime } from '../../../report/journal-summary.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
@@ -113,7 +114,7 @@ const formatDrillReport = (
   style: TextStyle,
   { columns, selection }: AdviceLayout,
 ): readonly string[] => {
-  const { ledger, diagnosis, outcome, assessment } = report
+  const { ledger, diagnosis, outcome, assessment, rtoSeconds, incidentTime } = report
   // The scenario for a lost quorum is named `zookeeper`, also with KRaft. Use a better word on the screen, but not in
   // the JSON.
   const rename = (text: string, word = 'controllers') => (isKraft ? text.replaceAll(/\bzookeeper\b/g, word) : text)
@@ -122,7 +123,9 @@ const formatDrillReport = (
   const expected =
     outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
   const rto =
-    report.rtoSeconds === null || outcome !== 'recovered' ? '' : ` in ${formatDurationSeconds(report.rtoSeconds)}`
+    rtoSeconds === null || incidentTime === null || outcome !== 'recovered'
+      ? ''
+      : ` in ${formatIncidentTime(incidentTime)} (the run alone: ${formatDurationSeconds(rtoSeconds)})`
   const foundLost = ledger.lost > 0 ? `at least ${ledger.lost} lost` : 'loss unknown'
   const score =
     unread === 0

@@ -149,10 +149,10 @@ const createMover = async (
       return { ...session, openOperator: async (...run) => ({ ...(await session.openOperator(...run)), ...drill }) }
     },
   }
-  return async (kind, sink) => {
+  return async (kind, sink, faultAt) => {
     const reporter = createPairReporter()
     const onEvent = combineSinks(reporter.sink, sink)
-    const result = await move({ move: kind, pair: pair.ports.settings.name, store, onEvent }, drillPorts)
+    const result = await move({ move: kind, pair: pair.ports.settings.name, store, onEvent, faultAt }, drillPorts)
     return { result, claims: reporter.report() }
   }
 }

@@ -11,6 +11,7 @@ import {
   type RunSummary,
 } from '../../../report/history.ts'
 import {
+  describeClosedRun,
   describeRunResult,
   getRunKind,
   hasObjectives,
@@ -34,6 +35,7 @@ const formatRunResult = (summary: RunSummary): string => {
   if (summary.abandoned !== undefined && (finished === null || summary.started?.scenario !== ABANDON_RUNBOOK_ID))
     return ['abandoned', ...(finished ? listRunCaveats(lines, finished) : [])].join(', ')
   if (summary.supersededBy !== undefined) return 'superseded'
+  if (summary.closed !== undefined) return describeClosedRun(lines, finished)
   if (state === 'unfinished' && shared?.lock?.alive === true) return 'under way'
   const text = state === 'finished' && finished !== null ? describeRunResult(lines, finished) : state
   return isResumable(summary) ? `${text}, can be resumed` : text
@@ -63,6 +65,7 @@ export const toRunListJson = (summary: RunSummary) => {
     resumable: acceptsResume(summary),
     abandonedBy: summary.abandoned?.by ?? null,
     supersededBy: summary.supersededBy ?? null,
+    closed: summary.closed ?? null,
     path: summary.path,
     shared: shared ? { store: shared.store, alive: shared.lock?.alive ?? null, copy: shared.copy } : null,
   }

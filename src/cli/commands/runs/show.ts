@@ -190,7 +190,7 @@ const formatResumeHint = (summary: RunSummary): Message =>
 
 const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary, following: boolean): void => {
   const { terminal } = invocation
-  const { started, finished, torn, broken, abandoned, supersededBy } = summary
+  const { started, finished, torn, broken, abandoned, supersededBy, closed } = summary
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); ${describeRunPlace(summary)}`)
   // Skip the first line, `run.started`, because the heading above already names the run.
@@ -206,11 +206,17 @@ const printRun = (invocation: Invocation, style: TextStyle, summary: RunSummary,
     )
   if (abandoned !== undefined) printWrapped(terminal, `This run was abandoned by run ${abandoned.by}.`, 'out')
   if (supersededBy !== undefined) printWrapped(terminal, `The restore ${supersededBy} has taken its place.`, 'out')
+  if (closed !== undefined)
+    printWrapped(
+      terminal,
+      `The incident is over: ${closed.by ? `run ${closed.by}` : 'kdr'} has found the cluster working since.`,
+      'out',
+    )
   if (finished !== null) printLines(terminal, formatRunSummary(adoptClusterOfRun(invocation, summary), terminal))
   else if (abandoned !== undefined) terminal.out(advise`Next: ${adviseAfterAbandonment(abandoned)}`)
   else if (supersededBy !== undefined) terminal.out(advise`Next: ${kdr('runs', 'abandon', summary.run)}`)
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
-  else if (broken === null && started !== null && !following)
+  else if (broken === null && started !== null && closed === undefined && !following)
     terminal.out(isResumable(summary) ? formatOpenRun(summary) : advise`Unfinished: ${formatResumeCommand(started)}`)
 }
 

@@ -560,16 +560,19 @@ describe('the summary at the end of a run', () => {
     ])
   })
 
-  it('counts the time from the first run of the incident', () => {
-    const after = (startedAt: string) => {
-      const verdict = buildVerdict({ incident: { earlierRuns: ['r0'], over: true, startedAt } })
+  it('gives the time of the incident first, and judges only that', () => {
+    const after = (seconds: number, isLowerBound: boolean) => {
+      const verdict = buildVerdict({
+        incidentTime: { failedAt: null, seconds, isLowerBound, isTargetMissed: seconds > 600 },
+      })
       return formatRunEnding({ ...finished, verdict }, begun).slice(1, 3)
     }
-    expect(after(at(-142).at)).toEqual([
-      'Time: 32 s; RTO 10 min: target met',
-      'Incident: 2 min 54 s since its first run',
+    expect(after(174, false)).toEqual(['Time: 2 min 54 s since the failure; RTO 10 min: target met', 'This run: 32 s'])
+    expect(after(174, true)).toEqual([
+      'Time: at least 2 min 54 s since the failure; RTO 10 min',
+      'This run: 32 s, which met the target',
     ])
-    expect(after(at(-600).at)).toContain('Incident: 10 min 32 s since its first run: TARGET MISSED')
+    expect(after(632, true)).toContain('Time: at least 10 min 32 s since the failure; RTO 10 min: TARGET MISSED')
   })
 
   it('claims neither that an objective was met nor that nothing was lost if the run has not recovered the cluster', () => {

@@ -87,15 +87,23 @@ describe('the output of kdr assess', () => {
 
 it('fits the table of recovery objectives and their results into 80 columns', () => {
   const figures = { last: 11_000, median: 12_345, worst: 86_000 }
-  const achieved = { runs: 12, recovered: 11, rtoSeconds: figures, rpoRecords: figures, rpoSeconds: figures }
-  const none = { runs: 0, recovered: 0, rtoSeconds: null, rpoRecords: null, rpoSeconds: null }
+  const incidentSeconds = { ...figures, bounds: ['last', 'median', 'worst'] } as const
+  const achieved = {
+    runs: 12,
+    recovered: 11,
+    incidentSeconds,
+    rtoSeconds: figures,
+    rpoRecords: figures,
+    rpoSeconds: figures,
+  }
+  const none = { runs: 0, recovered: 0, incidentSeconds: null, rtoSeconds: null, rpoRecords: null, rpoSeconds: null }
   const row = { title: '', rtoTargetSeconds: 14_400, runs: achieved, drills: achieved }
   const lines = formatObjectives([
     { ...row, scenario: 'schema-registry', rpoTargetRecords: 0, rpoTargetSeconds: null },
     { ...row, scenario: 'complete-loss', rpoTargetRecords: null, rpoTargetSeconds: 3600, runs: none, drills: none },
   ])
   for (const line of lines) expect(measureColumns(spellCommands(line))).toBeLessThanOrEqual(80)
-  expect(lines).toContain('schema-registry  4 h     11 of 12 runs    3 h 3 min  3 h 25 min  23 h 53 min')
+  expect(lines).toContain('schema-registry  4 h     11 of 12 runs    ≥3 h 3 min  ≥3 h 25 min  ≥23 h 53 min')
   expect(spellCommands(lines).filter((line) => line.startsWith('complete-loss'))).toEqual([
     'complete-loss    4 h     no run yet',
     'complete-loss    1 h     no run yet',

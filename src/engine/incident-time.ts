@@ -1,0 +1,96 @@
+// Measures the time of an incident from the journals of its runs: from the failure until the checks have passed. A run
+// stores the result in its verdict. All functions are pure.
+import type { IncidentTime } from '../model/verdict.ts'
+import { hours, parseInstant } from '../units.ts'
+import type { JournalLine } from './journal.ts'
+import { isHarmlessEffect } from './step.ts'
+
+type Lines = readonly JournalLine[]
+
+/** Lists the stops that the platform showed in these lines, oldest first. Several runs may have seen the same one. */
+export const listNodeStops = (lines: Lines) => {
+  const stops = lines
+    .flatMap((line) => (line.type === 'cluster.sampled' ? Object.entries(line.stoppedAt ?? {}) : []))
+    .filter(([, at]) => typeof at === 'string' && !Number.isNaN(parseInstant(at)))
+  const once = new Map(stops.map(([node, at]) => [`${node} ${at}`, { node, at, time: parseInstant(at) }]))
+  return [...once.values()].sort((one, other) => one.time - other.time)
+}
+
+/** Stops that are further apart than this are different series. */
+const MAX_STOP_GAP_MS = hours(1)
+
+const selectLastSeries = (stops: ReturnType<typeof listNodeStops>) =>
+  stops.slice(stops.findLastIndex(({ time }, at) => time - (stops[at - 1]?.time ?? 0) > MAX_STOP_GAP_MS))
+
+/**
+ * Finds when the first of the recovered nodes stopped. Those are the nodes that a run has started, or that were down and
+ * are `running` at the end. `running` is null until the checks have passed. The time is exact only if the platform knew
+ * when each of them failed.
+ */
+const findFirstStop = (lines: Lines, running: readonly string[] | null) => {
+  const changes = lines.filter((line) => line.type === 'step.intent').filter(({ effect }) => !isHarmlessEffect(effect))
+  // After its first change, kdr may have stopped a node itself.
+  const untouched = changes[0] === undefined ? lines : lines.slice(0, lines.indexOf(changes[0]))
+  const samples = untouched.filter((line) => line.type === 'cluster.sampled')
+  const stops = listNodeStops(samples)
+  const started = changes.flatMap(({ startsNode }) => startsNode ?? [])
+  const isRecovered = (node: string) => started.includes(node) || running?.includes(node) === true
+  const recovered = stops.filter(({ node }) => isRecovered(node))
+  const isRebuild = changes.some(({ step }) => step === 'apply-deployment')
+
+  if (recovered.length === 0) {
+    // While it is open which nodes the runs recover, a recent series counts, and so does one that left no broker.
+    const series = running === null || isRebuild ? selectLastSeries(stops) : []
+    const recentFrom = parseInstant(lines[0]?.at ?? '') - MAX_STOP_GAP_MS
+    const isRelated = samples.some(({ outage }) => outage) || series.some(({ time }) => time >= recentFrom)
+    return { at: (isRelated && series[0]?.at) || null, isExact: false }
+  }
+
+  // A rebuild also replaces the nodes that had stopped long before the cluster was lost.
+  const [first] = isRebuild ? selectLastSeries(recovered) : recovered
+  const isExact =
+    started.every((name) => stops.some(({ node }) => node === name)) &&
+    samples.every(({ stoppedAt, untimed }) => stoppedAt === undefined || untimed?.some(isRecovered) === false)
+  return { at: first?.at ?? null, isExact }
+}
+
+/** These runs have an RTO, but may follow no failure. */
+const PLANNED_RUNBOOK_IDS: readonly string[] = [
+  'verify',
+  'restore-backup',
+  'restore-retention',
+  'failover-planned',
+  'failback',
+]
+
+interface RunEnd {
+  /** The run's own time until its checks passed, or else its time so far. */
+  readonly seconds: number
+  /** The nodes that are known to have run when the checks passed, or null if the checks have not passed. */
+  readonly running: readonly string[] | null
+  /** False if the cluster needs another run. */
+  readonly isOver: boolean
+}
+
+/** Measures the incident up to the end of the run in `lines`. Returns undefined if that run recovers from no failure. */
+export const measureIncident = (lines: Lines, otherRuns: readonly Lines[], end: RunEnd): IncidentTime | undefined => {
+  const [own] = lines
+  if (own?.type !== 'run.started' || own.rtoTargetSeconds === 0 || PLANNED_RUNBOOK_IDS.includes(own.scenario))
+    return undefined
+  const all = [...otherRuns, lines].flat().sort((one, other) => parseInstant(one.at) - parseInstant(other.at))
+  const first = all.find((line) => line.type === 'run.started') ?? own
+  // Only the recovery of a cluster has `earlierRuns`. Other runs bring no node back.
+  const failure =
+    first.faultAt === undefined
+      ? findFirstStop(own.earlierRuns ? all : [], end.running)
+      : { at: first.faultAt, isExact: true }
+
+  const [failedAt, firstRunAt] = [parseInstant(failure.at ?? first.at), parseInstant(first.at)]
+  const seconds = (parseInstant(own.at) - Math.min(failedAt, firstRunAt) + Math.round(end.seconds * 1000)) / 1000
+  return {
+    failedAt: failure.at,
+    seconds,
+    isLowerBound: !failure.isExact || failedAt > firstRunAt || end.running === null || !end.isOver,
+    isTargetMissed: end.running !== null && seconds > own.rtoTargetSeconds,
+  }
+}

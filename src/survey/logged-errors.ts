@@ -23,9 +23,10 @@ const ZOOKEEPER_CLIENT_PATTERN = /\(org\.apache\.zookeeper\.|^Unable to resolve 
 const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
 /**
  * Errors that only follow from another failure, and would hide it. Producers cause the first while replicas are missing.
- * Every election of a controller causes the second, and the sender then asks the new controller.
+ * Every election of a controller causes the second, and the sender then asks the new controller. KRaft logs the third
+ * after each refused login.
  */
-const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException)/
+const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException|Unexpected error NETWORK_EXCEPTION in )/
 /** Kafka repeats its warnings about deprecated or unused settings at every start. They explain no failure. */
 const SETTINGS_LOGGER_PATTERN = / \([\w$.]+Config\)(?: \[[^\]]*\])?$/
 /** `[ReplicaFetcher …] ` before a message, and the logger and the thread after it. */
@@ -182,7 +183,7 @@ const findRootOfError = (lines: readonly string[], index: number): string | unde
  * controller whose peers do not answer yet.
  */
 const ROUTINE_ERROR_PATTERN =
-  /^log4j:|\bmain ERROR |ERROR Status(?:Logger|Console)|only one server specified|Unexpected error (?:NETWORK_EXCEPTION|UNKNOWN_SERVER_ERROR) in |channel manager timed out/
+  /^log4j:|\bmain ERROR |ERROR Status(?:Logger|Console)|only one server specified|Unexpected error UNKNOWN_SERVER_ERROR in |channel manager timed out/
 
 /**
  * Finds the first error up to the line that `isLast`, and the first one that is repeated. The second matters if a plugin

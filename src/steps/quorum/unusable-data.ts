@@ -29,7 +29,7 @@ import { findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views
 import { advise, kdr } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { BLANK_DISK_GUARD } from '../../model/guards.ts'
-import { isKnownAs, known, unknown, valueForDisplay } from '../../model/known.ts'
+import { isKnownAs, known, mayStillCome, unknown, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, wasKilled } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
@@ -143,7 +143,11 @@ const resolveExitedNode = (now: Survey, nodeInputs: QuorumNodeInputs): StepResol
   const { signals } = observed.node
   return signals.known
     ? { target: observed.node }
-    : { unknown: `${member} exits at every start, and kdr could not read its log: ${signals.why}` }
+    : {
+        unknown: `${member} exits at every start, and kdr could not read its log: ${signals.why}`,
+        hint: 'read its log, repair the cause, then resume',
+        isFinal: !mayStillCome(signals),
+      }
 }
 
 /** Returns the line in which a ZooKeeper server says that it cannot read its data. */
@@ -231,7 +235,10 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(15) },
     guards: [...quorumStartGuards(), quorumWithoutNodeGuard],
-    resolve: async (world) => resolveCorruptData(await surveyAfterElection(world), nodeInputs),
+    resolve: async (world) =>
+      nodeInputs.failedQuorum.value().kind === 'zookeeper'
+        ? resolveCorruptData(await surveyAfterElection(world), nodeInputs)
+        : { nothing: 'the check of its files repairs a controller' },
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
       changes: [
@@ -297,7 +304,7 @@ const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] => {
   return compact([
     ...(files?.parts ?? []),
     !isLateNode(inputs, inputs.member) && explainExit(inputs, () => files?.hasMoved() === true),
-    inputs.failedQuorum.valueOrNull()?.kind !== 'kraft' && moveCorruptDataAside(inputs),
+    !isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs),
     startQuorumNode(inputs, 'start-member-again'),
     waitForQuorumNode(inputs),
   ])

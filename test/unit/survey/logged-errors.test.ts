@@ -38,6 +38,13 @@ describe('repeated errors in a broker log', () => {
     expect(findRepeatedErrors(lines)).toEqual([])
   })
 
+  it('show a refused login, and not the network errors that KRaft makes of it', () => {
+    const refused = 'Connection to node 2 failed authentication'
+    const errors = ['Unexpected error NETWORK_EXCEPTION in VOTE response', refused]
+    const lines = repeat(3, () => errors.map((text) => `${TIME} ERROR [RaftManager id=3] ${text}`))
+    expect(findRepeatedErrors(lines)).toEqual([{ text: refused, leader: null }])
+  })
+
   it('do not include the warnings about settings that Kafka logs at every start', () => {
     const warning = `${TIME} WARN num.partitions is defined in the broker role. (kafka.server.KafkaConfig)`
     expect(findRepeatedErrors([warning, warning])).toEqual([])

@@ -194,7 +194,9 @@ export const noteFinishedRestore = (
         : 'leave the backup store unchanged, because kdr could not look for an earlier restore',
     act: async (world, { pending, topics, clusterId, formerClusterId, unread, leftShort, until }, stepSignal) => {
       if (unread !== null) return { obstacle: `kdr could not look for an earlier restore (${unread})` }
-      const lacking = [...leftShort, ...(await comparison.getLatest(world)).lacking]
+      // A topic that a restore with other choices has opened stays as it is, so it may lack records of this backup.
+      const { otherChoice } = restore.plan.value().earlier
+      const lacking = [...leftShort, ...otherChoice, ...(await comparison.getLatest(world)).lacking]
       const [at, backedUpAt] = [world.clock.now(), parseInstant(restore.chosen.value().date)]
       const note: RestoreNote = {
         kind: 'restored',

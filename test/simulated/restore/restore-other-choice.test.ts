@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { openStoredTopic } from '../../../src/backup/recover/incarnations.ts'
+import { readAllNotes } from '../../../src/backup/resets/notes.ts'
 import { findUnfinishedRebuild } from '../../../src/backup/restore/earlier-loads.ts'
 import { readPastRestores } from '../../../src/backup/restore/past-restores.ts'
 import type { RunDeps, RunResult } from '../../../src/engine/interaction.ts'
@@ -121,6 +122,7 @@ describe('a restore with other choices than an unfinished one', () => {
     )
     await expectOrders(lost, 'newest')
     expect(readRunSummary(lost.getSimulation().store, run).supersededBy).toBeDefined()
+    expect(await readAllNotes(lost.store, NO_ABORT)).toMatchObject([{ lacking: ['orders'] }])
 
     await finish(lost.backupRestore('to-time', { topics: ['orders'], existing: 'recreate' }))
     expect(await lost.describe()).toEqual(await describeFirstRun('to-time'))

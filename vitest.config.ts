@@ -23,6 +23,7 @@ const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRu
 const RELOADING_FILES = [
   'test/simulated/losses/assess-comparison.test.ts',
   'test/simulated/*/{abandon-command,incident-report,left-changes,missing-data,objectives,quiet-cluster,restore-broker-failure}.test.ts',
+  'test/simulated/restore/planted-mistakes.test.ts',
   'test/simulated/output/command-screens.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
   'test/simulated/diagnosis/{reset-ways-out,shrunken-logs,write-test}.test.ts',

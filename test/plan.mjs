@@ -55,7 +55,7 @@ const SLOW_FILES = take(
   'unit/(scenarios/diagnose|report/report|report/report-result)',
   // Their backups use real threads.
   'simulated/*/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
-  'simulated/*/(reset-ways-out|shrunken-logs|write-test)',
+  'simulated/*/(planted-mistakes|reset-ways-out|shrunken-logs|write-test)',
   'simulated/*/(abandon*|protect-after-restore|restore-quotas|left-changes|assumed-grants|expired-lock)',
   'simulated/*/(restore-(broker-failure|client-state)|recover-data-history|diagnose-(clients|unfinished-restore))',
 )

@@ -136,7 +136,6 @@ export const readBatchShapes = async (
  * `check` are for each uncompressed byte.
  */
 const RECORD_COST = 80
-const BACKLOG_BATCH_COST = 25_000
 const UNCOMPRESSED_COSTS = { batch: 50, repack: 0, check: 0 }
 const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
   [CODEC_GZIP]: { batch: 250, repack: 1.7, check: 0.5 },
@@ -144,6 +143,9 @@ const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
   [CODEC_LZ4]: { batch: 60, repack: 0.45, check: 0.2 },
   [CODEC_ZSTD]: { batch: 150, repack: 0.5, check: 0.25 },
 }
+
+/** An estimate for a batch that needs a request of its own, in the same units: about 0.2 ms. */
+const BACKLOG_BATCH_COST = 25_000
 
 /** Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records. */
 export const computeLoadWeight = (shape: BatchShape): number => {

@@ -226,6 +226,8 @@ export interface ChainPrecheck {
 export interface RestoreChain {
   /** The full backup first, the requested one last. */
   readonly archives: readonly RestoreArchive[]
+  /** The archives before the restore has adapted them, for the closing comparison. A moment has none. */
+  readonly asStored?: readonly RestoreArchive[]
   /** What the backup lacks if it is an archive of kafka-backup-script.sh, or null for a backup of kdr. */
   readonly lossy: string | null
   /** The missing archives, each with the chosen topics that lack records. It is set only with `allowGaps`. */

@@ -70,8 +70,9 @@ const openState = async (
     chains.set(other, (await open(other, rest.slice(0, length))).archives)
     rest = rest.slice(length)
   }
-  const chain = await openNamedChain(open, options, rest, signal)
-  if (chain.lossy !== null || chain.archives.length === 0) return chain
+  const named = await openNamedChain(open, options, rest, signal)
+  if (named.lossy !== null || named.archives.length === 0) return named
+  const chain = toTime === null ? { ...named, asStored: named.archives } : named
   if (sources === undefined) return openReleasedMoment(chain, [...chains.values()].flat(), options, signal)
 
   const lenders: RestoreArchive[] = []

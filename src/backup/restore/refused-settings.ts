@@ -1,4 +1,4 @@
-// The topic settings of a backup that the target cluster refuses, as a restore's plan keeps them.
+// The topic settings of a backup that the target cluster refuses or kdr leaves out, as a restore's plan keeps them.
 import type { NotRestoredItem } from './options.ts'
 
 export interface RefusedSetting extends Pick<NotRestoredItem, 'why'> {
@@ -24,3 +24,12 @@ export const decodeRefusedSettings = (plan: StoredPlan): readonly RefusedSetting
         const [, topic, key, value = ''] = /^topic (\S+): ([^\s=]+)=(.*)$/.exec(what) ?? []
         return topic && key ? { topic, key, value, why } : []
       })
+
+/** Reads which topic settings a plan or a report says are left out or adapted. Journals have only their descriptions. */
+export const decodeOmittedSettings = (
+  items: readonly NotRestoredItem[],
+): readonly Pick<RefusedSetting, 'topic' | 'key'>[] =>
+  items.flatMap(({ what }) => {
+    const [, topic, key] = /^topic (\S+): ([^\s=]+)$/.exec(what) ?? []
+    return topic && key ? { topic, key } : []
+  })

@@ -1,7 +1,7 @@
 // The closing comparison of a restore or a rebuild: does the cluster have everything that the backup has? What is
 // missing makes the run incomplete, but does not stop it. differences.ts has the rules.
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import type { NotRestoredItem, RestoreArchive } from '../../backup/restore/options.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { compact, groupBy, unique } from '../../collections.ts'
 import { type Decision, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -22,7 +22,7 @@ import { readInventorySchemas } from '../../survey/inventory.ts'
 import { isProjected, PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
-import { openChosenChain, type RestoreContext, readChosenMetadata, VERIFY_STEP_ID } from './context.ts'
+import { openChosenChain, type RestoreContext, VERIFY_STEP_ID } from './context.ts'
 import { forecastRestoredAccess } from './declared-users.ts'
 import {
   explainUnsupported,
@@ -31,7 +31,9 @@ import {
   type RestoreFacts,
 } from './differences.ts'
 import { listPastRestores } from './earlier-restores.ts'
+import { readExpectedMetadata } from './expected.ts'
 import { listMendingFollowUps, listUserItems, mendFromBackup } from './mend-missing.ts'
+import { listOmittedSettings } from './omitted-settings.ts'
 import { listPlannedTopics } from './plan-views.ts'
 
 interface ComparisonResult {
@@ -172,21 +174,18 @@ export const createRestoreComparison = (
     signal: AbortSignal,
   ): Promise<RestoreFacts> => {
     const chain = await openChosenChain(restore, world, signal)
-    const [{ manifest }, metadata] = [
-      chain.archives.at(-1) as RestoreArchive,
-      await readChosenMetadata(restore, world, signal),
-    ]
+    const metadata = await readExpectedMetadata(chain, signal)
     const hasSchemas = withSchemas && metadata.schemas != null && !options.ignoresSchemas && !isPredicted(now)
     return {
       options,
       isRebuild,
       chain,
-      manifest,
       metadata,
       now,
       schemas: hasSchemas ? await readInventorySchemas(world, getBackupSchemasTopic(metadata), signal) : null,
       plan: restore.plan.value(),
       groups: groups.value(),
+      announced: [...restore.plan.value().notRestored, ...listOmittedSettings(restore, now, metadata)],
       isVerified: world.hasSettled(VERIFY_STEP_ID),
       opened: new Set(world.listOpened().flatMap(({ topics }) => topics)),
       findOpener: createOpenerFinder(world, now),

@@ -1,18 +1,14 @@
 // Finds and judges the differences between a backup and the cluster into which it was restored. All functions are pure.
 //
-// The expected side comes from the backup and the operator's options, so that a mistake of the plan shows too. The plan
-// only explains differences: it tells where a load began, what kdr has announced, and what it has already verified.
-import type { ArchiveManifest, BackupMetadata } from '../../backup/format/manifest.ts'
-import { metadataToInventory, toInventoryTopic } from '../../backup/read/backup-inventory.ts'
+// The expected side comes from the backup and the operator's flags (expected.ts), so that a mistake of the planner shows
+// too. The plan only explains differences: it tells where a load began, what kdr has announced, and what it has verified.
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
-import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
-import { decodeRefusedSettings } from '../../backup/restore/refused-settings.ts'
+import { decodeOmittedSettings, decodeRefusedSettings } from '../../backup/restore/refused-settings.ts'
 import type { RestoreRun } from '../../backup/restore/restore-run.ts'
-import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
-import { buildFinalTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { restoresNoTopic, selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
-import { groupBy, sumBy } from '../../collections.ts'
+import { restoresNoTopic } from '../../backup/topic-selection.ts'
+import { groupBy } from '../../collections.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientAccess, findBrokerDefaults, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import {
@@ -21,37 +17,26 @@ import {
   type MissingKind,
   type MissingOfKind,
 } from '../../model/inventory/compare.ts'
-import { type Inventory, type InventoryTopic, surveyToInventory } from '../../model/inventory/inventory.ts'
-import { known, mapKnown } from '../../model/known.ts'
+import { type Inventory, surveyToInventory } from '../../model/inventory/inventory.ts'
+import { mapKnown } from '../../model/known.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import { isQuotaAmong } from '../../model/quotas.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
-import {
-  findDeclaredTopic,
-  findTopicOverrides,
-  indexStoredPartitions,
-  indexTopicPlans,
-  restoresData,
-  restoresMetadata,
-  toTargetPartition,
-} from './context.ts'
-import { explainNoAcls, selectAclsOfTopics } from './permissions.ts'
-import { restoresSchemas } from './schemas.ts'
-import { selectTopicsWithoutRecords } from './topics-without-records.ts'
+import { findDeclaredTopic, indexTopicPlans, restoresData, restoresMetadata, toTargetPartition } from './context.ts'
+import { buildExpected, type ExpectedState, type RestoreOrder } from './expected.ts'
+import { explainNoAcls } from './permissions.ts'
 
-export interface RestoreFacts {
-  readonly options: RestoreOptions
+export interface RestoreFacts extends RestoreOrder {
   readonly isRebuild: boolean
-  readonly chain: RestoreChain
-  readonly manifest: ArchiveManifest
-  readonly metadata: BackupMetadata
   readonly now: Survey
   /** The schemas in the cluster, or null if the run restores them later. */
   readonly schemas: Inventory['schemas'] | null
   readonly plan: RestorePlan
   readonly groups: GroupRestorePlan
+  /** The omissions that the report of the run names. */
+  readonly announced: readonly NotRestoredItem[]
   /** Whether the run has seen that the topics have their planned settings. */
   readonly isVerified: boolean
   /** The topics that this run has opened to clients. */
@@ -71,56 +56,6 @@ export interface RestoreFacts {
 type DifferenceClass = 'missing' | 'to-do' | 'not-requested' | 'explained'
 
 type PartitionPlans = PartitionMap<PartitionRestorePlan>
-
-/** Counts the records that a partition should get. Only the plan has read the segments that reach past --to-time. */
-const countExpectedRecords = ({ toTime }: RestoreOptions, stored: StoredPartition, planned = 0): number => {
-  if (toTime === null || stored.maxTimestamp <= toTime) return stored.records
-  const certain = sumBy(stored.segments, ({ segment }) => (segment.maxTimestamp <= toTime ? segment.records : 0))
-  return Math.max(certain, Math.min(planned, stored.records))
-}
-
-/** Returns what the cluster should have, with the names and settings that the topics get there. */
-const buildExpected = (facts: RestoreFacts, selected: readonly TopicToRestore[], plans: PartitionPlans): Inventory => {
-  const { options, manifest, metadata, now } = facts
-  const loaded = new Map(restoresData(facts) ? selected.map(({ source, name }) => [source.name, name]) : [])
-  const stored = indexStoredPartitions(facts.chain, [...loaded.keys()])
-  const toTopic = ({ name, source }: TopicToRestore): InventoryTopic => {
-    const logs = Array.from({ length: source.partitions }, (_, partition) => {
-      const saved = stored.get({ topic: source.name, partition })
-      const records = saved ? countExpectedRecords(options, saved, plans.get({ topic: name, partition })?.records) : 0
-      return known({ start: saved?.first ?? 0n, end: saved?.end ?? 0n, records }, manifest.name)
-    })
-    const live = now.contents.known ? now.contents.value.topics.get(name) : undefined
-    const wanted = (restoresMetadata(facts) && source.configs) || {}
-    const { configs } = buildFinalTopicConfigs(
-      name,
-      wanted,
-      (live ?? source).replicationFactor,
-      findBrokerDefaults(now.contents),
-      restoresData(facts) ? null : findTopicOverrides(now, name),
-    )
-    const portable = Object.entries(configs).filter(([key]) => key in wanted)
-    return toInventoryTopic({ ...source, configs: Object.fromEntries(portable) }, logs)
-  }
-
-  const backup = metadataToInventory(manifest, metadata)
-  const groups = [...(options.groups && backup.groups.known ? backup.groups.value : [])].map(([group, offsets]) => {
-    const renamed = mapKnown(offsets, (rows) =>
-      rows.flatMap((row) => {
-        const topic = loaded.get(row.topic)
-        return topic === undefined ? [] : { ...row, topic }
-      }),
-    )
-    return [group, renamed] as const
-  })
-  const topics = [...selected, ...(restoresMetadata(facts) ? selectTopicsWithoutRecords(metadata, options) : [])]
-  return {
-    ...backup,
-    topics: new Map(topics.map((topic) => [topic.name, toTopic(topic)])),
-    complete: known(true, manifest.name),
-    groups: known(new Map(groups), manifest.name),
-  }
-}
 
 /** Returns what the cluster has. A log counts from the start of its load, so expired records are not missing. */
 const buildFound = ({ now }: RestoreFacts, plans: PartitionPlans): Inventory => {
@@ -148,9 +83,10 @@ const coversSetting = (plan: RestorePlan, { topic, key, value }: MissingOfKind<'
   )
 
 /** Returns the test for whether a difference in a topic is explained. */
-const createTopicRule = (facts: RestoreFacts, found: Inventory) => {
+const createTopicRule = (facts: RestoreFacts, expected: ExpectedState, found: Inventory) => {
   const { plan, opened, now, findOpener } = facts
   const schemasTopic = getBackupSchemasTopic(facts.metadata)
+  const omitted = groupBy(decodeOmittedSettings(facts.announced), ({ topic }) => topic)
   return (item: TopicItem): boolean => {
     const { topic } = item
     const [isPlanned, live] = [indexTopicPlans(plan).has(topic), found.topics.get(topic)]
@@ -158,11 +94,12 @@ const createTopicRule = (facts: RestoreFacts, found: Inventory) => {
     // Its owners may have deleted or recreated an open topic.
     const isOpen = isPlanned && opened.has(topic)
     if (live === undefined) return isOpen
+    if (item.kind === 'topic-setting' && omitted.get(topic)?.some(({ key }) => key === item.key)) return true
     if (item.kind === 'topic-setting' && (facts.isVerified || isOpen) && coversSetting(plan, item)) return true
     if (isOpen && live.id && (findOpener(topic)?.topics.get(topic)?.id ?? live.id) !== live.id) return true
 
     // A registry's topic in use gets only the missing schemas. A restore of metadata leaves excluded topics alone.
-    if (!isPlanned && (topic === schemasTopic || !restoresData(facts))) return true
+    if (!isPlanned && (restoresData(facts) ? topic === schemasTopic : expected.withoutRecords.has(topic))) return true
     if (item.kind !== 'topic-setting') return !restoresData(facts)
     if (findDeclaredTopic(now, topic) !== undefined) return true
     if (isPlanned) return false
@@ -210,10 +147,15 @@ const isBrokerSettingExplained = (
 }
 
 /** Classes what is missing of one kind by the operator's request alone. */
-const classifyKind = (facts: RestoreFacts, kind: MissingKind, isAclRequested: boolean): DifferenceClass => {
+const classifyKind = (
+  facts: RestoreFacts,
+  { loaded }: ExpectedState,
+  kind: MissingKind,
+  isAclRequested: boolean,
+): DifferenceClass => {
   const { options, metadata, isRebuild, now } = facts
   if (kind === 'schema') {
-    if (restoresData(facts) && restoresSchemas(facts, metadata)) return 'missing'
+    if (!options.topicPrefix && loaded.has(getBackupSchemasTopic(metadata))) return 'missing'
     return restoresMetadata(facts) ? 'not-requested' : 'explained'
   }
   if (kind !== 'acl' && kind !== 'quota' && kind !== 'user' && kind !== 'broker-setting') return 'missing'
@@ -228,17 +170,12 @@ const classifyKind = (facts: RestoreFacts, kind: MissingKind, isAclRequested: bo
 
 /** Compares the cluster with the backup. `loaded` has the topics that should have got their records. */
 export const findRestoreDifferences = (facts: RestoreFacts) => {
-  const { options, metadata, undeclared } = facts
-  const selected = selectTopicsToRestore(metadata.topics, options).topics
+  const { metadata, undeclared } = facts
   const plans: PartitionPlans = new PartitionMap(facts.plan.partitions.map((plan) => [toTargetPartition(plan), plan]))
-  const expected = buildExpected(facts, selected, plans)
-  const found = { ...buildFound(facts, plans), schemas: facts.schemas ?? expected.schemas }
-  const { missing, uncompared } = compareInventories(expected, found, 'restore')
+  const expected = buildExpected(facts, (target) => plans.get(target)?.records ?? 0)
+  const found = { ...buildFound(facts, plans), schemas: facts.schemas ?? expected.inventory.schemas }
+  const { missing, uncompared } = compareInventories(expected.inventory, found, 'restore')
 
-  const sources = selected.map(({ source }) => source.name)
-  const requestedAcls = new Set(
-    options.isTopicRecovery ? [] : selectAclsOfTopics(options, sources, metadata.acls).map(toAclKey),
-  )
   const undeclaredKeys = new Set(
     undeclared.flatMap(({ acls, quotas, scramUsers }) => [
       ...acls.map(toAclKey),
@@ -246,7 +183,7 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
       ...scramUsers.map(({ user }) => user),
     ]),
   )
-  const [isTopicExplained, isGroupExplained] = [createTopicRule(facts, found), createGroupRule(facts)]
+  const [isTopicExplained, isGroupExplained] = [createTopicRule(facts, expected, found), createGroupRule(facts)]
   const isExplained = (item: MissingItem): boolean => {
     switch (item.kind) {
       case 'acl':
@@ -265,19 +202,21 @@ export const findRestoreDifferences = (facts: RestoreFacts) => {
         return isTopicExplained(item)
     }
   }
-  const schemasClass = classifyKind(facts, 'schema', false)
+  const schemasClass = classifyKind(facts, expected, 'schema', false)
   const classify = (item: MissingItem): DifferenceClass => {
     if (isExplained(item)) return 'explained'
     if (item.kind === 'schema') return schemasClass
-    return classifyKind(facts, item.kind, item.kind === 'acl' && requestedAcls.has(toAclKey(item.acl)))
+    return classifyKind(facts, expected, item.kind, item.kind === 'acl' && expected.isAclOwed(item.acl))
   }
 
   // The run reports an incomplete backup by itself.
   const unread = uncompared.filter(({ side }) => side === 'later')
   return {
     items: groupBy(missing, classify),
-    uncompared: groupBy(unread, ({ kind }) => classifyKind(facts, kind, requestedAcls.size > 0)),
-    loaded: new Set(restoresData(facts) ? selected.map(({ name }) => name) : []),
+    uncompared: groupBy(unread, ({ kind }) =>
+      classifyKind(facts, expected, kind, metadata.acls.some(expected.isAclOwed)),
+    ),
+    loaded: expected.loaded,
   }
 }
 

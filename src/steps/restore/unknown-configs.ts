@@ -113,9 +113,9 @@ export const restoreUnknownConfigs = (restore: RestoreContext): Step =>
 export const listUnacceptedConfigs = (
   restore: RestoreContext,
   now: Survey,
-  withoutRecords: readonly TopicToRestore[],
+  unplanned: readonly TopicToRestore[],
 ): readonly NotRestoredItem[] =>
-  selectLacking(now, [...listPlannedSettings(restore), ...listUnknownSettings(withoutRecords)]).map(
+  selectLacking(now, [...listPlannedSettings(restore), ...listUnknownSettings(unplanned)]).map(
     ({ topic, key, value }) => ({
       what: `topic ${topic}: ${key}`,
       why: `kdr does not know this setting, and the cluster has not taken its value ${value}`,

@@ -73,11 +73,10 @@ import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { findAccessEvidence } from './metadata-only.ts'
+import { listOmittedSettings } from './omitted-settings.ts'
 import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
 import { describeTopicMismatches } from './topics.ts'
-import { selectTopicsWithoutRecords } from './topics-without-records.ts'
-import { listUnacceptedConfigs } from './unknown-configs.ts'
 
 /**
  * How many times kdr tries to read a partition's offsets. That takes long enough for the partitions of a dead broker to
@@ -436,8 +435,6 @@ export const reportRestore = (
       ])
 
       const metadata = await readChosenMetadata(restore, world, signal)
-      const withoutRecords =
-        restore.options.what === 'data' ? [] : selectTopicsWithoutRecords(metadata, restore.options)
       const evidence = restoresNoTopic(restore.options)
         ? findAccessEvidence(now, metadata)
         : toEvidence(plan.topics.length, 'topic')
@@ -461,7 +458,7 @@ export const reportRestore = (
           ...consistency.notRestored,
           ...listUnsavedParts(chain),
           ...plan.notRestored,
-          ...listUnacceptedConfigs(restore, now, withoutRecords),
+          ...listOmittedSettings(restore, now, metadata),
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
           ...compared.notRestored,
           ...groupPlan.value().notRestored,

@@ -236,3 +236,30 @@ it('says so if it cannot compare a part', async () => {
     why: expect.stringContaining('not compared with the backup: SCRAM users (denied)'),
   })
 })
+
+it.each([{}, { excludeTopics: ['people'] }])(
+  'accepts a dropped setting that the report names, with %o',
+  async (flags) => {
+    const [source, store] = [await openSourceCluster(), createMemoryStore()]
+    source.state.topics.get('people')?.configs.set('leader.replication.throttled.replicas', '0:1')
+    const name = await backUpSimulation(source, store)
+    const { deps, events } = composeRestore(openSimulation({ topics: [] }), store, { name, ...flags })
+    const { verdict } = await executeRun(deps)
+    expect(verdict.followUps?.filter(({ missing }) => missing) ?? []).toEqual([])
+    expect(findRestoreReport(events)?.notRestored).toContainEqual({
+      what: 'topic people: leader.replication.throttled.replicas',
+      why: 'it names replicas of the old cluster',
+    })
+  },
+)
+
+it('notices an existing topic that the plan of a metadata restore forgets', async () => {
+  const staged = await stageRestore({ what: 'metadata' })
+  const people = { name: 'people', partitions: 1, replicationFactor: 3, configs: {} }
+  await staged.simulation.write.restore.createTopics([people], NO_ABORT)
+  const { why } = await run(
+    staged,
+    changePlan(({ topics }) => ({ topics: omitPeople(topics) })),
+  )
+  expect(why).toContain('the cluster lacks topic setting cleanup.policy=compact of people')
+})

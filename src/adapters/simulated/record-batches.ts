@@ -198,7 +198,9 @@ const readBatches = (cluster: SimCluster, partition: SimPartition, from: number,
   let bytes = 0
   // Begin at the start of the batch that contains `from`, because Kafka returns only whole batches.
   for (let offset = records[from]?.batch?.base ?? from; offset < end; ) {
-    const batchRecords = listBatchRecords(records, offset, end)
+    // Records without a batch are packed only now. A probe of one offset must not see that its batch has grown.
+    const isProbe = maxBytes === 1 && records[offset]?.batch === undefined
+    const batchRecords = listBatchRecords(records, offset, isProbe ? offset + 1 : end)
     for (const batch of toBatches(batchRecords)) {
       bytes += batch.length
       if (bytes > maxBytes && batches.length > 0) return Buffer.concat(batches)

@@ -15,7 +15,7 @@ import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagn
 import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, listDataNodes, toLossResolution } from '../../judgement/loss/complete-loss.ts'
 import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
-import { hasFacts } from '../../model/facts.ts'
+import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -28,14 +28,14 @@ const areDisksKnown = ({ volumes }: ClusterNode): boolean =>
   volumes.length > 0 && volumes.every(({ state }) => state.known)
 
 /**
- * Advises what to do if every node is stopped and kdr cannot see some disks. Waiting would show nothing more, and only
- * the operator can declare those disks lost.
+ * Advises what to do if every broker is stopped and kdr cannot see some disks. Waiting would show nothing more, and
+ * only the operator can declare those disks lost.
  */
 const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: Message } => {
   if (!hasFacts(survey, 'members')) return {}
-  const nodes = listDataNodes(survey)
-  const unseen = nodes.filter((node) => !areDisksKnown(node))
-  if (unseen.length === 0 || !nodes.every(({ state }) => isKnownAs(state, 'stopped'))) return {}
+  const unseen = listDataNodes(survey).filter((node) => isKnownAs(node.state, 'stopped') && !areDisksKnown(node))
+  if (unseen.length === 0 || !listNodesWithRole(survey, 'broker').every(({ state }) => isKnownAs(state, 'stopped')))
+    return {}
   const [hint = `mount or attach the disks of ${joinTruncatedNames(unseen)}`] = unseen
     .flatMap(({ volumes }) => volumes)
     .flatMap(({ state }) => (state.known ? [] : (state.hint ?? [])))

@@ -19,6 +19,9 @@ import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import type { FailedBroker } from './failed-broker.ts'
 import { type ArrivalWatch, checkBrokerRejoined, REJOIN_TIMEOUT_MS } from './start.ts'
 
+/** After this many exits with a cause that needs a repair, kdr does not wait for the platform's next attempts. */
+const CRASH_LOOP_EXITS = 2
+
 /** Returns why the broker cannot come back without a repair, or null if it still may. */
 const explainFailedStart = (now: Survey, { broker, member }: FailedBroker, progress: StepProgress): Message | null => {
   const hasExited = progress.state === 'under-way' && getNodeState(findNodeByName(now, member)) === 'stopped'
@@ -47,11 +50,27 @@ export const watchArrivals = (): BrokerArrivals => {
     return false
   }
 
+  /** The lowest restart count of each node since its start. A new pod counts from 0 again. */
+  const firstCounts = new Map<number, number>()
+
+  const explainCrashLoop = (now: Survey, { broker, member }: FailedBroker): string | null => {
+    const node = findNodeByName(now, member)
+    if (node?.restarts.known !== true) return null
+    const first = Math.min(firstCounts.get(broker) ?? Number.POSITIVE_INFINITY, node.restarts.value)
+    firstCounts.set(broker, first)
+    if (getNodeState(node) !== 'stopped' || node.restarts.value - first < CRASH_LOOP_EXITS) return null
+    const { confirm, because } = classifyFailure(now, broker)
+    return confirm ? `${member} exited again: ${because}` : null
+  }
+
   return {
-    onStart: (broker) => void lastProgress.delete(broker),
+    onStart: (broker) => {
+      lastProgress.delete(broker)
+      firstCounts.delete(broker)
+    },
     check: (now, failed) => {
       const progress = checkBrokerRejoined(now, failed)
-      const cause = explainFailedStart(now, failed, progress)
+      const cause = explainFailedStart(now, failed, progress) ?? explainCrashLoop(now, failed)
       if (cause === null && !isOverdue(now, failed.broker, progress)) return progress
       failures.set(failed.broker, cause === null ? 'overdue' : 'exited')
       const why = cause ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`

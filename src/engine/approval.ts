@@ -7,7 +7,15 @@
 //    given for.
 import { compact, joinTruncated, omitUndefined, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
-import { adviseDoctor, joinAdvice, type Message, referTo, spellCommands } from '../model/advice.ts'
+import {
+  adviseDoctor,
+  isCommandPart,
+  joinAdvice,
+  listTextParts,
+  type Message,
+  referTo,
+  spellCommands,
+} from '../model/advice.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
@@ -116,7 +124,9 @@ export const formatRefusalHint = ({
   lacksData,
   instead = lacksData === true ? adviseDoctor() : undefined,
 }: GuardRefusal): Message | null => {
-  const hints = compact([instead, force !== null && `--force=${getGuardName(guard)} ${describeForce(force)}`])
+  const flag = `--force=${getGuardName(guard)}`
+  const isAdvised = listTextParts(instead ?? '').some((part) => isCommandPart(part) && part.words.includes(flag))
+  const hints = compact([instead, force !== null && !isAdvised && `${flag} ${describeForce(force)}`])
   return hints.length === 0 ? null : joinAdvice(hints, '; ')
 }
 

@@ -510,6 +510,9 @@ export interface NodePrecautions {
 // The following code reads the configuration of a node from its file or its environment. It keeps only the settings
 // that kdr's checks need, and none that could be a secret.
 
+/** These only say how to ask the controllers, so the other settings count even if these are unread. */
+const CONTROLLER_LISTENER_KEYS = ['controller.listener.names', 'listener.security.protocol.map']
+
 export const KAFKA_SETTING_KEYS = [
   'unclean.leader.election.enable',
   'min.insync.replicas',
@@ -519,6 +522,7 @@ export const KAFKA_SETTING_KEYS = [
   // Shows whether the quorum is static or dynamic (KIP-853).
   'controller.quorum.voters',
   'controller.quorum.bootstrap.servers',
+  ...CONTROLLER_LISTENER_KEYS,
   // How long a registration outlasts its broker.
   'zookeeper.session.timeout.ms',
   'broker.session.timeout.ms',
@@ -589,7 +593,9 @@ export const readContainerSettings = (
   if (file !== undefined) return unknown(`${file} is mounted into the container and may have the configuration`, by)
   const own = args.find((word) => word === '--override' || word.endsWith('.properties'))
   if (own !== undefined) return unknown(`the command line of the container names ${own}`, by)
-  const envNames = listSettingKeys(roles).flatMap((key) => listEnvNames(key, roles))
+  const envNames = listSettingKeys(roles)
+    .filter((key) => !CONTROLLER_LISTENER_KEYS.includes(key))
+    .flatMap((key) => listEnvNames(key, roles))
   const unreadSetting = unread.find((name) => name === '*' || envNames.includes(name))
   if (unreadSetting !== undefined) return unknown('some variables of the container have other sources', by)
   return known(collectVariableSettings(roles, variable), by)

@@ -1,5 +1,7 @@
 // Describes what kdr has read about a cluster's metadata quorum: the controllers of KRaft, or a ZooKeeper ensemble with
 // the answer of each server.
+
+import { unique } from '../collections.ts'
 import { type Millis, seconds } from '../units.ts'
 import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOrSafeChoice } from './known.ts'
 import { type ClusterNode, findCommonSetting } from './node.ts'
@@ -189,6 +191,26 @@ export const countConfiguredVoters = (
       : [...setting.value.matchAll(ZOOKEEPER_SERVER_PATTERN)].filter(([, observer]) => observer === undefined)
   return votes.length === 0 ? null : votes.length
 }
+
+/** Begins the address of a listener that has neither TLS nor a login. kdr sends no credentials there. */
+export const PLAINTEXT_PREFIX = 'PLAINTEXT://'
+
+/** Lists the addresses at which the controllers reach each other, as far as their configurations are known. */
+export const listControllerListeners = (controllers: readonly ClusterNode[]): readonly string[] =>
+  unique(
+    controllers.flatMap(({ configured }) => {
+      if (configured?.known !== true) return []
+      const listItems = (key: string): readonly string[] =>
+        configured.value[key]?.replaceAll(/\s/g, '').match(/[^,]+/g) ?? []
+      const plaintextEntry = `${listItems('controller.listener.names')[0]}:PLAINTEXT`.toUpperCase()
+      const isPlaintext = listItems('listener.security.protocol.map').some(
+        (each) => each.toUpperCase() === plaintextEntry,
+      )
+      return [...listItems('controller.quorum.voters'), ...listItems('controller.quorum.bootstrap.servers')]
+        .filter((voter) => /:\d+$/.test(voter))
+        .map((voter) => `${isPlaintext ? PLAINTEXT_PREFIX : ''}${voter.replace(/^\d+@/, '')}`)
+    }),
+  )
 
 /**
  * How long a controller's log may stay unchanged before it counts as idle. A working leader writes to it twice a second

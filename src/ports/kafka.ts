@@ -214,7 +214,8 @@ export interface KafkaReader {
   logDirs(brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
   /**
    * DescribeQuorum; null: the cluster does not use KRaft. Asks the brokers (`controllers` null) or these controllers
-   * (`host:port`), which answer on their own listener even if no broker is up. Throws if no leader answers.
+   * (`host:port` or `PLAINTEXT://host:port`), which answer on their own listener even if no broker is up.
+   * Throws if no leader answers.
    */
   quorum(controllers: readonly string[] | null, signal: AbortSignal): Promise<QuorumState | null>
   /**

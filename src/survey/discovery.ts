@@ -111,6 +111,12 @@ const readNodes = async (context: SurveyContext): Promise<Known<readonly Cluster
   return readInWave(context, 'first', 'platform', (signal) => context.ports.platform.members(signal))
 }
 
+/** A survey that pings no broker goes by the last one. */
+const hasExpiredCertificate = async ({ wants, base }: SurveyContext, pings: DiscoveryResult['earlyPings']) =>
+  (wants('brokers') || base === null ? await pings : valueOrSafeChoice(base.brokers, [])).some(
+    ({ certificateExpiredAt }) => certificateExpiredAt !== undefined,
+  )
+
 /**
  * Reads the quorum: that of KRaft, or ZooKeeper if kdr has a client for it. `zookeeper` has ZooKeeper's raw answers.
  */
@@ -118,12 +124,17 @@ const readCoordination = async (
   context: SurveyContext,
   nodes: Promise<Known<readonly ClusterNode[]>>,
   metadata: Promise<Known<MetadataView>>,
+  pings: DiscoveryResult['earlyPings'],
 ): Promise<Pick<DiscoveryResult, 'coordination' | 'zookeeper'>> => {
   const { coordination: zk } = context.ports
   // Registrations and partitions are only reliable with a quorum, so the quorum is read again with each of them.
   if (!context.wants('coordination', 'brokers', 'partitions'))
     return { coordination: context.base?.coordination ?? unknownNotAsked('coordination'), zookeeper: null }
-  if (zk === null) return { coordination: await readKraft(context, nodes, metadata), zookeeper: null }
+  if (zk === null)
+    return {
+      coordination: await readKraft(context, nodes, metadata, () => hasExpiredCertificate(context, pings)),
+      zookeeper: null,
+    }
 
   const members = await nodes
   const addresses = resolveZooKeeperAddresses(context.settings.zookeeper, members)
@@ -268,7 +279,7 @@ export const discoverCluster = async (
   ]).then((pings) => pings.flat())
   void suppressUnhandledRejection(earlyPings)
   const logDirs = suppressUnhandledRejection(readLogDirs(context, pendingMetadata))
-  const pendingCoordination = readCoordination(context, nodes, pendingMetadata)
+  const pendingCoordination = readCoordination(context, nodes, pendingMetadata, earlyPings)
   const readReassignments = () =>
     readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
   const [target, members, metadata, coordination, reassigning, groups, connect, capabilities] = await Promise.all([
@@ -426,7 +437,7 @@ const readPartitions = async (
     const recorded = await controllerLog
     return recorded === null
       ? buildPartitionTable({ metadata, quorum, zookeeper: null })
-      : toControllerPartitionTable(recorded)
+      : toControllerPartitionTable(recorded, await hasExpiredCertificate(context, discovered.earlyPings))
   }
 
   const { registrations } = zookeeper
@@ -434,7 +445,7 @@ const readPartitions = async (
   // partitions from ZooKeeper. kdr needs their ISRs to choose the order in which the brokers start.
   const isZooKeeperOnlySource = async () =>
     (registrations.known && registrations.value.length === 0) ||
-    (await discovered.earlyPings).some(({ certificateExpiredAt }) => certificateExpiredAt !== undefined)
+    (await hasExpiredCertificate(context, discovered.earlyPings))
   if (!metadata.known && isKnownTrue(quorum) && (await isZooKeeperOnlySource())) {
     const table = await readZnodePartitionTable(context, zk, zookeeper, discovered.members)
     return table.known ? table : unknown(`${metadata.why}; recorded partitions: ${table.why}`, table.by)

@@ -1,6 +1,7 @@
 // Reads the state of KRaft's controller quorum for a survey. `readKraft` does this:
 //
-// 1. It sends DescribeQuorum through a broker, and to the controllers themselves if that fails or is late.
+// 1. It sends DescribeQuorum through a broker, and to the controllers themselves if that fails or is late. If expired
+//    certificates keep kdr out, it also asks the listener that the controllers use among themselves.
 // 2. Right after an election, it waits a moment until the voters have fetched from the leader.
 // 3. It reports a quorum if a majority of the voters takes part. A missing answer proves nothing by itself: the quorum
 //    counts as lost only if the platform confirms that too many controllers are down.
@@ -25,6 +26,7 @@ import {
   findIdleSoleController,
   isVoterActive,
   type KraftView,
+  listControllerListeners,
   type QuorumVoter,
 } from '../model/quorum.ts'
 import { suppressUnhandledRejection } from '../ports/async.ts'
@@ -255,6 +257,7 @@ export const readKraft = async (
   context: SurveyContext,
   pendingNodes: Promise<Known<readonly ClusterNode[]>>,
   metadata: Promise<Known<MetadataView>>,
+  hasExpiredCertificate: () => Promise<boolean>,
 ): Promise<Known<KraftView>> => {
   const { kafka } = context.ports
   // Asks these controllers directly, or asks through a broker if they are null.
@@ -275,10 +278,14 @@ export const readKraft = async (
   const addresses = listControllerAddresses(nodes)
   const forwarded = limitIfQuorumLost(context, nodes, request)
   const direct = () => limitIfQuorumLost(context, nodes, describeQuorum(addresses))
-  const state = addresses.length === 0 ? await forwarded : await raceForwardedAndDirect(context, forwarded, direct)
+  const usual = addresses.length === 0 ? await forwarded : await raceForwardedAndDirect(context, forwarded, direct)
+  const listeners = usual.known ? [] : listControllerListeners(listSeenNodes(nodes, 'controller'))
+  const asksListeners = listeners.length > 0 && (await hasExpiredCertificate())
+  const state = asksListeners ? await describeQuorum(listeners, 'second') : usual
 
   // If the controllers have answered directly, later requests go to them too.
-  const answeringControllers = state.by === CONTROLLERS_SOURCE ? addresses : null
+  const askedControllers = asksListeners ? listeners : addresses
+  const answeringControllers = state.by === CONTROLLERS_SOURCE ? askedControllers : null
   if (state.known && state.value === null)
     return unknownBecause(
       'not-offered',

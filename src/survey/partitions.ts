@@ -168,11 +168,15 @@ const applyZnodeState = (row: PartitionRow, persisted: ReadonlyMap<string, Parti
  * Takes the partition table from the controllers' log. A broker that they still consider alive may still lead its
  * partitions, so the table is unknown until its session ends.
  */
-export const toControllerPartitionTable = (controllerLog: Known<ControllerMetadata>): Known<PartitionTable> => {
+export const toControllerPartitionTable = (
+  controllerLog: Known<ControllerMetadata>,
+  hasExpiredCertificate = false,
+): Known<PartitionTable> => {
   if (!controllerLog.known) return controllerLog
   const { registered, partitions, by } = controllerLog.value
   const source = `the log of controller ${by}; no broker answers`
-  if (registered.length > 0)
+  // Brokers with an expired certificate stay registered, so waiting would show nothing newer.
+  if (registered.length > 0 && !hasExpiredCertificate)
     return unknown(`no broker answers, and the controllers still consider ${nameBrokers(registered)} alive`, source)
   return known(partitions, source)
 }

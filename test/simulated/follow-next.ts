@@ -4,16 +4,18 @@ import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
 import { loadRunState } from '../../src/engine/runner.ts'
 import { spellCommands } from '../../src/model/advice.ts'
+import { findGuardId } from '../../src/model/guards.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/scenario.ts'
-import { seconds } from '../../src/units.ts'
+import { type Millis, seconds } from '../../src/units.ts'
 import { judgeIncident } from '../chaos/judge.ts'
+import { NO_ABORT } from '../helpers/no-abort.ts'
 import { listProblems } from './false-claims.ts'
-import { composeRun } from './harness.ts'
+import { composeRun, openSimulation } from './harness.ts'
 import { handOverRecords } from './ledger.ts'
 import { diagnoseComposed, operate } from './operations.ts'
 import { checkSameFigures } from './same-figures.ts'
-import type { Simulation } from './simulation.ts'
+import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const SLOW_POLLING = { poll: seconds(5), heartbeat: seconds(60) }
 const LOSSLESS_GRANTS = {
@@ -31,6 +33,19 @@ export interface FollowedAdvice {
   readonly story: readonly string[]
   readonly end: 'healthy' | 'by hand' | 'stuck'
   readonly problems: readonly string[]
+  /** The virtual time of the longest run that did not recover. */
+  readonly longestFailedRun: Millis
+}
+
+export const openWithRecords = async (options: Partial<SimulationOptions>): Promise<Simulation> => {
+  const simulation = openSimulation({ registries: 2, partitions: 3, ...options })
+  for (const partition of [0, 1, 2])
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from('first') }],
+      NO_ABORT,
+    )
+  return simulation
 }
 
 const readFlag = (words: readonly string[], flag: string): readonly number[] =>
@@ -55,6 +70,7 @@ export const runCommand = async (
     gone: readFlag(words, '--gone'),
     ifNeeded: words.includes('--if-needed'),
     ifStalled: words.includes('--if-stalled'),
+    force: words.flatMap((word) => findGuardId(/^--force=(.*)/.exec(word)?.[1] ?? '') ?? []),
     events,
     ...(broker === undefined ? {} : { broker }),
   })
@@ -76,11 +92,13 @@ export const followNext = async (
   const story: string[] = []
   const events: RunEvent[] = []
   const readBalance = handOverRecords(simulation)
+  let longestFailedRun = 0
   const finish = (end: FollowedAdvice['end'], ...more: string[]) => {
     const broken = end === 'healthy' ? listProblems(simulation) : []
     return {
       story,
       end,
+      longestFailedRun,
       problems: [
         ...judgeIncident({ events, balance: readBalance(), broken }),
         ...checkSameFigures(simulation.store, events),
@@ -109,7 +127,9 @@ export const followNext = async (
       events.push(event)
       if (commands === 0) meanwhile(event)
     }
+    const began = simulation.clock.monotonic()
     const { outcome, why, hint, exit }: RunResult = await runCommand(simulation, advice.split(' ').slice(1), watch)
+    if (outcome !== 'recovered') longestFailedRun = Math.max(longestFailedRun, simulation.clock.monotonic() - began)
     story.push(`${advice}: ${outcome}, ${why}`)
     if (hint === null && exit !== 'ok' && exit !== 'breached') return finish('stuck', 'the run names nothing next')
     advice = hint

@@ -68,9 +68,7 @@ const KAFKA_NODE_KEYS = [
   'port',
   'listeners',
   'advertised.listeners',
-  'listener.security.protocol.map',
   'inter.broker.listener.name',
-  'controller.listener.names',
 ]
 
 export const toKafkaVariable = (key: string): string => `KAFKA_${key.toUpperCase().replaceAll('.', '_')}`

@@ -111,9 +111,9 @@ const joinQuorum = (cluster: SimCluster, node: SimNode): void => {
   if (cluster.mode === 'kraft') logFailedElections(cluster, node)
 }
 
-/** Lets a controller that has started log for as long as the controllers cannot elect a leader. */
+/** Lets a controller that has started log for as long as it can find no leader. */
 const logFailedElections = (cluster: SimCluster, node: SimNode): void => {
-  if (cluster.ensemble.canElect || cluster.ensemble.serving) return
+  if (!node.cutOff && (cluster.ensemble.canElect || cluster.ensemble.serving)) return
   appendLog(cluster, node, formatNoLeaderLog(node.id))
   scheduleWhileRunning(cluster, node, 2000, () => logFailedElections(cluster, node))
 }

@@ -237,6 +237,29 @@ export const findConnectionFailure = (survey: Survey, id: number): ConnectionFai
 export const listExpiredCertificates = (survey: Survey, brokers: readonly number[]): readonly number[] =>
   brokers.filter((id) => findConnectionFailure(survey, id)?.cause === 'certificate')
 
+export const listUnconnectableBrokers = (survey: Survey): readonly number[] =>
+  hasFacts(survey, 'brokers') ? listAllBrokerIds(survey).filter((id) => findConnectionFailure(survey, id) !== null) : []
+
+/** Whether brokers run, and none accepts a new connection. A fact that only a broker gives will not come by waiting. */
+export const isLockedOut = (survey: Survey): boolean => {
+  const unconnectable = listUnconnectableBrokers(survey)
+  if (!hasFacts(survey, 'brokers') || unconnectable.length === 0) return false
+  return listAllBrokerIds(survey).every((id) => {
+    const node = findBrokerNode(survey, id)
+    return unconnectable.includes(id) || (node !== undefined && isNodeDown(node))
+  })
+}
+
+/** Whether the ISRs are unread because kdr is locked out, and not because of a lost quorum or a silent ZooKeeper. */
+export const isIsrHidden = (survey: Survey): boolean =>
+  !survey.partitions.known &&
+  isLockedOut(survey) &&
+  (getKraftView(survey) === null ? hasQuorum(survey) : !isQuorumLost(survey))
+
+/** Whether the broker accepts no new connection, but may still lead and replicate over its old ones. */
+export const servesOldConnections = (survey: Survey, id: number): boolean =>
+  findConnectionFailure(survey, id) !== null && !isOutOfService(survey, id)
+
 const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
   const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`
   const connectionFailure = findConnectionFailure(survey, broker.id)

@@ -8,7 +8,7 @@ import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionT
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
-import { findConnectionFailure, getBrokerStatus, isOutOfService, isQuorumLost } from '../brokers/status.ts'
+import { getBrokerStatus, isOutOfService, isQuorumLost, servesOldConnections } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { isMisadvertised } from '../survey-views.ts'
 import type { ClientFinding } from './client-findings.ts'
@@ -19,7 +19,7 @@ export interface ClientImpact {
   readonly level: GoodNews<'no impact'> | 'affected' | 'unknown' | 'not checked'
   /** A summary in one line. */
   readonly text: string
-  /** The number of partitions without a leader that clients can reach, or null if it is not known. */
+  /** The number of partitions without a leader that new clients can reach, or null if it is not known. */
   readonly leaderless: number | null
   /** The number of partitions that have a leader but refuse writes with acks=all. */
   readonly refusingWrites: number | null
@@ -39,8 +39,13 @@ const buildUncountedImpact = (level: 'affected' | 'unknown', text: string): Clie
   topics: [],
 })
 
-type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
-const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
+type PartitionProblem = 'leaderless' | 'unconnectable' | 'refusingWrites' | 'underReplicated'
+const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = [
+  'leaderless',
+  'unconnectable',
+  'refusingWrites',
+  'underReplicated',
+]
 
 /**
  * Returns the worst problem of a partition. `outOfService` are the brokers that do not serve, although ISRs may still
@@ -63,6 +68,10 @@ const classifyPartition = (
   return unconfirmed.has(row.leader) ? 'unknown' : 'fine'
 }
 
+const UNCONNECTABLE_LEADER = 'a leader that kdr cannot connect to (old connections may still work)'
+const LOCKOUT_IMPACT =
+  'kdr cannot connect to any broker, and new connections of clients may fail too. Old connections may still work'
+
 const describeImpact = (
   counts: ReadonlyMap<PartitionProblem, number>,
   topics: readonly string[],
@@ -71,6 +80,7 @@ const describeImpact = (
 ): string => {
   const problems = [
     [counts.get('leaderless') ?? 0, 'has no leader that clients reach', 'have no leader that clients reach'],
+    [counts.get('unconnectable') ?? 0, `has ${UNCONNECTABLE_LEADER}`, `have ${UNCONNECTABLE_LEADER}`],
     [counts.get('refusingWrites') ?? 0, 'refuses writes with acks=all', 'refuse writes with acks=all'],
     [counts.get('underReplicated') ?? 0, 'is under-replicated', 'are under-replicated'],
     [unreadable, 'has an unknown state', 'have an unknown state'],
@@ -142,6 +152,8 @@ const computePartitionImpact = (
   const areAllDown = ids.length > 0 && [...status.values()].every((each) => each === 'down' || each === 'hung')
   const isAnswering = doesBrokerAnswer(survey)
   const servesOldMetadata = isAnswering && isQuorumLost(survey)
+  const unconnectable = new Set(ids.filter((id) => servesOldConnections(survey, id)))
+  if (areAllDown && unconnectable.size > 0) return buildUncountedImpact('affected', LOCKOUT_IMPACT)
   if (areAllDown || (diagnosis.verdict === 'complete-loss' && !isAnswering))
     return buildUncountedImpact('affected', 'no broker is up: clients cannot reach any partition')
   if (!survey.partitions.known)
@@ -149,22 +161,20 @@ const computePartitionImpact = (
 
   const table = survey.partitions.value
   const outOfService = new Set(ids.filter((id) => isOutOfService(survey, id)))
-  const unreachableForClients = new Set(
-    survey.brokers.value.flatMap((broker) =>
-      isMisadvertised(broker) || findConnectionFailure(survey, broker.id) !== null ? [broker.id] : [],
-    ),
-  )
+  const misadvertised = new Set(survey.brokers.value.filter(isMisadvertised).map(({ id }) => id))
   const unconfirmed = new Set(ids.filter((id) => status.get(id) !== 'up' && !outOfService.has(id)))
   const denied = new Set(survey.deniedPartitions?.map(({ partition }) => partition))
   const counts = new Map<PartitionProblem, number>()
   const worstByTopic = new Map<string, PartitionProblem>()
   let unreadable = 0
 
+  const findProblem = (row: PartitionRow) => {
+    if (misadvertised.has(row.leader) || denied.has(formatPartition(row))) return 'leaderless'
+    return unconnectable.has(row.leader) ? 'unconnectable' : classifyPartition(row, table, outOfService, unconfirmed)
+  }
+
   for (const row of table.rows()) {
-    const problem =
-      unreachableForClients.has(row.leader) || denied.has(formatPartition(row))
-        ? 'leaderless'
-        : classifyPartition(row, table, outOfService, unconfirmed)
+    const problem = findProblem(row)
     if (problem === 'unknown') unreadable += 1
     if (problem === 'unknown' || problem === 'fine') continue
     counts.set(problem, (counts.get(problem) ?? 0) + 1)
@@ -184,7 +194,7 @@ const computePartitionImpact = (
 
   return {
     ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis, findings) : { level, text }),
-    leaderless: counts.get('leaderless') ?? 0,
+    leaderless: (counts.get('leaderless') ?? 0) + (counts.get('unconnectable') ?? 0),
     refusingWrites: counts.get('refusingWrites') ?? 0,
     underReplicated: counts.get('underReplicated') ?? 0,
     topics: topicsWorstFirst,

@@ -20,13 +20,8 @@ import {
   type UnfinishedRestore,
   type Verdict,
 } from '../../model/survey.ts'
-import {
-  type BrokerStatus,
-  findConnectionFailure,
-  getBrokerStatus,
-  isBrokerWithoutNode,
-  listExpiredCertificates,
-} from '../brokers/status.ts'
+import { planConnectionRepair } from '../brokers/connection-repair.ts'
+import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
 import {
   type CheckOutcome,
   evidenceAgainst,
@@ -299,22 +294,12 @@ const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
  * but are unusable because of a certificate, the network or too many open files. Otherwise the result is empty.
  */
 export const adviseBeforeRestart = (facts: DiagnosisFacts, recovery: readonly string[]): Partial<RuleResult> => {
-  const { survey, ids } = facts
   const command = ['recover', ...recovery]
-  // A restart helps only with a new certificate, and kdr cannot see the files from which a broker would load it.
-  const expired = listExpiredCertificates(survey, ids)
-  if (expired.length > 0)
-    return { advice: `renew the certificate of ${nameBrokers(expired)}, then restart with`, command }
-
+  const repair = planConnectionRepair(facts.survey)
+  if (repair !== null)
+    return { advice: repair.advice, ...(repair.flags !== null && { command: [...command, ...repair.flags] }) }
   const network = adviseOnCutOffBrokers(facts)
-  if (network !== null) return { advice: network, command }
-  // kdr starts no broker until it has read the ISRs. If the only broker that could report them is out of open files, it
-  // has to be repaired while it runs.
-  const outOfFilesBroker = survey.partitions.known
-    ? undefined
-    : ids.find((id) => findConnectionFailure(survey, id) !== null)
-  const advice = `raise the limit of open files of the running broker ${outOfFilesBroker} (prlimit --pid PID --nofile=1000000), then`
-  return outOfFilesBroker === undefined ? {} : { advice, command }
+  return network === null ? {} : { advice: network, command }
 }
 
 /**

@@ -27,9 +27,12 @@ import {
   getBrokerStatus,
   hasQuorum,
   isBrokerUp,
+  isIsrHidden,
+  isLockedOut,
   isOutOfService,
   listFailedLogDirs,
   listHostedPartitions,
+  servesOldConnections,
 } from '../brokers/status.ts'
 import {
   type BrokerTarget,
@@ -214,6 +217,8 @@ const checkBrokerKnown = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal
   )
 }
 
+const HIDDEN_ISR = 'kdr cannot read the ISR, because no broker accepts a new connection'
+
 /**
  * Checks the stop of a broker that accepts no new connection. Such a broker needs its restart, even while others are
  * down or replicas move. Its old connections keep it in its ISRs, so these still count. The operator may accept a pause
@@ -221,18 +226,23 @@ const checkBrokerKnown = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal
  */
 const checkUnreachableBrokerStop = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal | null => {
   // A dead broker stays in its ISRs until its session has ended and a controller has acted.
-  const absent = listAllBrokerIds(now).filter(
-    (id) => !isBrokerUp(now, id) && (findConnectionFailure(now, id) === null || isOutOfService(now, id)),
-  )
+  const absent = listAllBrokerIds(now).filter((id) => !isBrokerUp(now, id) && !servesOldConnections(now, id))
   const refusal = now.partitions.known
     ? checkMinIsr(now, now.partitions.value, target, absent)
-    : buildUnknownRefusal(MIN_ISR_GUARD, `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+    : buildUnknownRefusal(
+        MIN_ISR_GUARD,
+        isIsrHidden(now) ? HIDDEN_ISR : `the partitions could not be read: ${now.partitions.why}`,
+        labelBroker(target),
+      )
+  if (refusal === null) return null
   // Forcing the pause must not also cover partitions with one replica, whose loss the operator has to accept by name.
   const atStake = now.partitions.known ? listPartitionsAtStake(now, now.partitions.value, target) : []
   const unreplicated = atStake.filter(({ replicas }) => replicas.length === 1).map(formatPartition)
   const force = unreplicated.length > 0 ? forceAsLoss(unreplicated) : ({ as: 'stop', partitions: [] } as const)
-  // The refusal is marked as temporary, because a broker that has just been restarted needs a moment to be in sync.
-  return refusal && { ...refusal, lacksData: true, force }
+  // A broker that has just been restarted needs a moment to be in sync.
+  const mayCatchUp = absent.length > 0 || atStake.some(({ isr, replicas }) => isr.length < replicas.length)
+  const lacksData = !isLockedOut(now) && (refusal.lacksData === true || mayCatchUp)
+  return buildRefusal(MIN_ISR_GUARD, refusal.because, refusal.protects, refusal.instead, { force, lacksData })
 }
 
 /** Checks that the broker can be stopped: all other brokers are up, no reassignment runs, and min ISR still holds. */
@@ -376,16 +386,16 @@ const explainNotElectable = (rows: readonly PartitionRow[], broker: number): str
     : `broker ${broker} is not in their last known ISR`
 
 /**
- * Checks the start of a quorum node while there is no quorum. kdr then cannot know which replicas are in sync, but the
- * node has to start to bring the quorum back. So this refuses only if the configuration of a node that elects
- * leaders switches unclean election on. Kafka's default is off.
+ * Checks a start that must happen before kdr can know which replicas are in sync, such as one that brings the quorum
+ * back. This refuses only if the configuration of a node that elects leaders switches unclean election on. Kafka's
+ * default is off.
  */
 const checkUncleanInConfig = (now: BrokerSurvey, broker: number): GuardRefusal | null => {
   const enabled = listUncleanInConfig(now)
   if (enabled.length === 0) return null
   const because =
     `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinTruncatedNames(enabled)}, ` +
-    `and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
+    `and ${hasQuorum(now) ? '' : 'without a quorum '}it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
   const instead = `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinTruncatedNames(enabled)}`
   return buildRefusal('UNCLEAN', because, [`broker ${broker}`], instead, { force: forceAsLoss([]) })
 }
@@ -413,6 +423,9 @@ const checkUncleanKnown = (now: BrokerSurvey, { broker }: BrokerTarget): GuardRe
   if (!now.partitions.known) {
     if (isOnlyBroker(now, broker)) return null
     if (!hasQuorum(now) && hasQuorumRole(now, findBrokerNode(now, broker))) return checkUncleanInConfig(now, broker)
+    // All other brokers still replicate over their old connections, so no partition waits for one of them.
+    const areOthersRunning = listAllBrokerIds(now).every((id) => id === broker || servesOldConnections(now, id))
+    if (isIsrHidden(now) && areOthersRunning) return checkUncleanInConfig(now, broker)
     const because =
       `kdr cannot tell which replicas are in sync, or whether unclean election is on (${now.partitions.why}): ` +
       STALE_LEADER_RISK

@@ -336,7 +336,11 @@ const checkLeaderEnds = (
 const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): GuardRefusal | null => {
   if (facts.disks.get(broker)?.known !== true) return null
 
-  const running = new Set([...facts.disks.keys()].filter((id) => id !== broker && !isOutOfService(now, id)))
+  // The listings of two growing logs differ by the time between them.
+  const isComparable = (id: number) => !(facts.growingDisks?.has(broker) && facts.growingDisks.has(id))
+  const running = new Set(
+    [...facts.disks.keys()].filter((id) => id !== broker && !isOutOfService(now, id) && isComparable(id)),
+  )
   const needsDiskComparison = (row: PartitionRow): boolean =>
     facts.leaderEnds.get(broker)?.has(formatPartition(row)) !== true && row.replicas.some((id) => running.has(id))
 

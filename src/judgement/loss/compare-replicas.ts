@@ -25,7 +25,7 @@ import {
 } from '../../model/partitions.ts'
 import { findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
-import { isBrokerWithoutNode, isOutOfService } from '../brokers/status.ts'
+import { isBrokerWithoutNode, isIsrHidden, isOutOfService, servesOldConnections } from '../brokers/status.ts'
 import { isDataProvenLost } from '../plans/unclean-election.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import { buildTopicIdInference } from './folder-identity.ts'
@@ -263,6 +263,8 @@ export interface ReplicaFacts {
   readonly starting?: readonly number[]
   /** Brokers whose disks may have been restored from a snapshot, because they lack records of other partitions. */
   readonly olderDisks?: readonly number[]
+  /** The brokers that kdr has listed while they served over old connections. Their logs have grown since. */
+  readonly growingDisks?: ReadonlySet<number>
   /** The attempts to copy a replica that have failed, by partition name. */
   readonly copyFailures?: ReadonlyMap<string, readonly FailedReplicaCopy[]>
   /** The number of missing records whose loss the operator has accepted, by partition name. */
@@ -548,6 +550,11 @@ export const compareOfflinePartitions = (
   facts: ReplicaFacts,
   restarting: readonly number[],
 ): readonly ReplicaComparison[] => {
+  // The logs of brokers that still serve keep growing, so only damage shows that a replica has lost records.
+  const isServed = ({ replicas, copies }: ReplicaComparison) =>
+    replicas.some((id) => !restarting.includes(id) && servesOldConnections(now, id)) &&
+    copies.every(({ broker, damage }) => damage === null || !restarting.includes(broker))
+  if (isIsrHidden(now)) return compareWithoutMetadata(now, facts).filter((each) => !isServed(each))
   if (!now.partitions.known) return compareWithoutMetadata(now, facts)
   const inSync = buildRunningIsrLookup(now, restarting)
   return [...now.partitions.value.rows()]

@@ -17,7 +17,7 @@ import {
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { findConnectionFailure, isBrokerUp } from '../brokers/status.ts'
+import { findConnectionFailure, isBrokerUp, isLockedOut } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
@@ -220,7 +220,10 @@ export const findStartBlocker = (survey: Survey, broker: number): Message | null
  * process works, and kdr never stops a voter while another one is missing.
  */
 const explainLateRestart = (survey: Survey, broker: number, dead: readonly number[]): string | null => {
-  if (findConnectionFailure(survey, broker) !== null) return 'it accepts no new connection: kdr restarts it last'
+  if (findConnectionFailure(survey, broker) !== null) {
+    const areAllAlike = dead.every((id) => findConnectionFailure(survey, id) !== null)
+    return `it accepts no new connection: kdr restarts ${areAllAlike ? 'one broker at a time' : 'it after the dead brokers'}`
+  }
   const missing = listVotersBlockingStop(survey, broker).find(({ id, isProven }) => isProven && dead.includes(id))
   return missing === undefined ? null : `it still votes in the quorum: kdr restarts it after broker ${missing.id}`
 }
@@ -326,7 +329,9 @@ export const planStartOrder = (
     }
   }
 
-  const postponedOrOrder = riskyStarts === 'postpone' ? postponed : order
+  // The steps between the two rounds need a broker that answers.
+  const mustRestartNow = order.length === 0 && isLockedOut(survey)
+  const postponedOrOrder = riskyStarts === 'postpone' && !mustRestartNow ? postponed : order
   postponedOrOrder.push(...lateRestarts)
   return { order, held: postponed, atRisk }
 }

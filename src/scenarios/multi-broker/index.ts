@@ -2,6 +2,7 @@
 // rule, flags and drill, and steps.ts lists its steps.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
+import { hasQuorum, isIsrHidden } from '../../judgement/brokers/status.ts'
 import {
   adviseBeforeRestart,
   type DiagnosisFacts,
@@ -31,13 +32,14 @@ import type { Scenario } from '../scenario.ts'
 import { MULTI_BROKER_STEPS } from './steps.ts'
 
 /** Describes the outage. A `nodeless` broker still has replicas, but the platform has no node for it any more. */
-const describeBrokersDown = (down: readonly number[], { ids, nodeless }: DiagnosisFacts): string => {
+const describeBrokersDown = (down: readonly number[], { ids, nodeless, survey }: DiagnosisFacts): string => {
   const total = ids.length - nodeless.length
   const majorityState = total - down.length >= countMajority(total) ? 'a majority still serves' : 'the majority is lost'
   const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
   const majority = down.length > 1 && down.length < total ? `: ${majorityState}` : ''
   const withoutNode = nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''
-  return `${text}${majority}${withoutNode}`
+  const hidden = isIsrHidden(survey) ? `, and kdr cannot read the ISR${hasQuorum(survey) ? '' : ' or the quorum'}` : ''
+  return `${text}${majority}${hidden}${withoutNode}`
 }
 
 /**

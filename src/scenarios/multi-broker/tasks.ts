@@ -22,6 +22,7 @@ import {
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
 import {
   checkNoLogTruncated,
+  completeBaseline,
   createLossMeter,
   describeStaleLeaderRisk,
   describeUnboundedLoss,
@@ -87,7 +88,7 @@ export const wireMultiBroker = (options: RecoveryOptions, sources: ScenarioSourc
 
     planSafeStarts: decisions.safeStarts.step,
     startSafeBrokers: decisions.safeBrokers.each,
-    waitForIsr: waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks),
+    waitForIsr: [...waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks), completeBaseline(disks)],
 
     findLeaderlessPartitions: leaderless.step,
     electUncleanLeaders: electUncleanLeaders(leaderless, decisions),

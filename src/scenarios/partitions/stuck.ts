@@ -2,7 +2,7 @@
 // both use this.
 import { compact } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
-import { isBrokerUp } from '../../judgement/brokers/status.ts'
+import { isBrokerUp, isLockedOut } from '../../judgement/brokers/status.ts'
 import {
   describeHangingTransactions,
   listHangingTransactions,
@@ -41,6 +41,7 @@ export const describeUnclear = ({ producerId, partition }: Pick<OpenTransaction,
 export const resolveStuckPartitions = (now: Survey, ifNeeded = false): StepResolution<StuckPartitions> => {
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
+  if (isLockedOut(now)) return { blocked: 'no broker accepts a new connection' }
   const needed = ['members', 'brokers', 'partitions', 'lagging'] as const
   if (!hasFacts(now, ...needed)) return explainUnread(now, ...needed)
 

@@ -6,7 +6,8 @@
 import { describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
+import { getBrokerStatus, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { findUnreadWorkload } from '../../judgement/survey-views.ts'
@@ -165,9 +166,17 @@ export const explainIdlessNodes = (now: SurveyWith<'members'>): StepResolution<n
   }
 }
 
+/** Refuses at once if the guards would wait for facts that no broker can give before a repair by hand. */
+const refuseIfLockedOut = (now: Survey): StepResolution<never> | null => {
+  const repair = isIsrHidden(now) ? planConnectionRepair(now) : null
+  if (repair?.obstacle === undefined) return null
+  const blocked = `no broker accepts a new connection, and ${repair.obstacle}`
+  return { blocked, hint: adviseConnectionRepair(now, repair) }
+}
+
 /**
  * Returns a refusal if the cluster has no quorum, because registrations, ISRs and leaders may then be stale. It also
- * refuses during a migration to KRaft, in which neither quorum knows everything.
+ * refuses during a migration to KRaft, in which neither quorum knows everything, and if no restart can end a lockout.
  */
 export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
   if (!now.coordination.known)
@@ -181,7 +190,7 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
   // With KRaft, a broker may still relay the quorum's answer.
   const noRoute = view.kind === 'zookeeper' ? checkQuorumRoute(now) : null
   if (noRoute !== null) return { unknown: noRoute.detail, isFinal: true }
-  if (!isKnownFalse(view.quorum)) return null
+  if (!isKnownFalse(view.quorum)) return refuseIfLockedOut(now)
 
   const [refusal] = hasQuorumGuard().check(now, undefined)
   return refusal === undefined ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? kdr('diagnose') }

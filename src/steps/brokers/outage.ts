@@ -3,7 +3,7 @@
 
 import { compact } from '../../collections.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
-import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
@@ -180,7 +180,7 @@ export const filterDeadBrokers = (
 
 /**
  * Surveys the outage. If every broker is down, it first waits for their ZooKeeper sessions to end, because kdr cannot
- * read the last known ISRs before that.
+ * read the last known ISRs before that. A broker that only refuses new connections keeps its session.
  */
 const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
   const start = world.clock.monotonic()
@@ -191,6 +191,7 @@ const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
     return (
       now.partitions.known ||
       !allDown ||
+      isIsrHidden(now) ||
       !hasQuorum(now) ||
       world.clock.monotonic() - start >= computeSessionExpiryWait(now)
     )

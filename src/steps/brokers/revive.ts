@@ -29,6 +29,8 @@ import {
   isBrokerUp,
   isBrokerWithoutNode,
   isOutOfService,
+  listExpiredCertificates,
+  servesOldConnections,
 } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
@@ -69,6 +71,7 @@ import {
 import { surveyUntil } from '../polling.ts'
 import { type BrokerArrivals, noRaceGuard, waitForRivals } from './arrivals.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
+import { waitForRenewedBroker } from './renewed-certificate.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { createStartQueue } from './start-queue.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
@@ -79,6 +82,8 @@ interface StartPlan extends BrokerStartOrder {
   readonly order: readonly GroupedStart[]
   /** What makes the starts slower than they could be. */
   readonly notes: readonly string[]
+  /** The brokers that run with an expired certificate, in the order of their restarts. */
+  readonly expired: readonly number[]
 }
 
 /** What both rounds of starts share. */
@@ -223,21 +228,28 @@ export const planBrokerStarts = (
       const obstacle = unread ?? refuseIfNoneCanStart(now, brokers, gone)
       if (obstacle !== null) return obstacle
       await disks.refresh(world, now, brokers)
-      const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
+      const notServing = brokers.filter((broker) => !servesOldConnections(now, broker))
+      const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), notServing) : []
       // The first plan postpones the starts that are not safe yet. The second one plans those `too`.
       const plan =
         id === 'plan-starts'
           ? planStartOrder(now, brokers, 'postpone', compared)
           : appendUninspectedBrokers(now, planStartOrder(now, brokers, 'too', compared))
       const notes = noteBrokersInTurn(listBrokersInTurn(now, plan.order), inputs)
-      return { target: { ...plan, notes, order: groupStarts(now, disks.facts(), plan.order, maxStarts) } }
+      const order = groupStarts(now, disks.facts(), plan.order, maxStarts)
+      const expired = listExpiredCertificates(
+        now,
+        order.map(({ broker }) => broker),
+      )
+      return { target: { ...plan, notes, order, expired } }
     },
-    // Journals of older releases have neither `atRisk` nor groups.
+    // Journals of older releases lack these lists, and the groups.
     migrate: (journalled) => {
       const order = journalled['order'] as readonly PlannedBrokerStart[]
       return {
         atRisk: [],
         notes: [],
+        expired: [],
         ...journalled,
         order: order.every((start) => 'group' in start) ? order : startOneByOne(order),
       }
@@ -341,8 +353,11 @@ export const reviveEachBroker = (
       },
       getUncleanCheck(broker).step,
     )
-  const buildWait = (broker: number, isInGroup: boolean) =>
-    waitForBrokerRejoin({ from: selectDeadBroker(outage, broker), arrivals, isInGroup })
+  const isRenewedBeforeOthers = (broker: number) => plan.value().expired.slice(0, -1).includes(broker)
+  const buildWaits = (broker: number, isInGroup: boolean, mustBeInSync = isRenewedBeforeOthers(broker)) => {
+    const from = selectDeadBroker(outage, broker)
+    return compact([waitForBrokerRejoin({ from, arrivals, isInGroup }), mustBeInSync && waitForRenewedBroker({ from })])
+  }
   const toItem = (broker: number, stage: 'start' | 'wait', isInGroup: boolean, parts: readonly RunbookPart[]) => ({
     key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
     id: `${stage}-${broker}-${queue.listPostponements(broker).length}`,
@@ -357,7 +372,7 @@ export const reviveEachBroker = (
       ...buildElections(disks, 0, []),
       ...copyBeforeBrokerStart(disks, 0, []),
       ...buildStart(0, { isInGroup: false, rivals: [1], later: [] }),
-      buildWait(0, false),
+      ...buildWaits(0, false, true),
     ],
     items: () => {
       const groups = queue.listGroups()
@@ -369,7 +384,7 @@ export const reviveEachBroker = (
           const later = all.slice(all.indexOf(broker) + 1)
           return toItem(broker, 'start', isInGroup, buildStart(broker, { isInGroup, rivals, later }))
         })
-        return [...starts, ...group.map((broker) => toItem(broker, 'wait', isInGroup, [buildWait(broker, isInGroup)]))]
+        return [...starts, ...group.map((broker) => toItem(broker, 'wait', isInGroup, buildWaits(broker, isInGroup)))]
       })
     },
   })

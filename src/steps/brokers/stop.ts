@@ -4,22 +4,27 @@
 import { compact } from '../../collections.ts'
 import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
 import {
   findConnectionFailure,
   getBrokerStatus,
   hasQuorum,
   isBrokerUp,
+  isIsrHidden,
+  isLockedOut,
   isOutOfService,
+  servesOldConnections,
 } from '../../judgement/brokers/status.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { minIsrGuard } from '../../judgement/guards/partitions.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
 import { advise, kdr } from '../../model/advice.ts'
-import { BLANK_DISK_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
+import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mayStillCome } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
@@ -66,8 +71,7 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = defineGuard({
   needs: ['members', 'brokers'],
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
-    const serves =
-      isBrokerUp(now, broker) || (findConnectionFailure(now, broker) !== null && !isOutOfService(now, broker))
+    const serves = isBrokerUp(now, broker) || servesOldConnections(now, broker)
     return node?.known === true && serves ? checkBrokerStartOnNode(now, node.value) : null
   },
 })
@@ -83,6 +87,17 @@ const pausingBrokerGuard: Guard<StopBrokerTarget> = defineGuard({
     target.status === 'flapping' && isBrokerRegistered(now, target.broker) && isOutOfService(now, target.broker)
       ? minIsrGuard().check(withNodeRunning(now, target.member), target)
       : null,
+})
+
+/** While no broker accepts a connection, the usual advice to wait or to repair another node first leads nowhere. */
+const withLockoutAdvice = <T>(guard: Guard<T>): Guard<T> => ({
+  ...guard,
+  check: (now, target) =>
+    guard.check(now, target).map((refusal) => {
+      const isAboutOthers = refusal.guard === MIN_ISR_GUARD || refusal.guard === MAJORITY_GUARD
+      const repair = isAboutOthers && isLockedOut(now) ? planConnectionRepair(now) : null
+      return repair === null ? refusal : { ...refusal, instead: adviseConnectionRepair(now, repair) }
+    }),
 })
 
 interface BrokerStopInputs extends BrokerStartInputs {
@@ -146,7 +161,12 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
     aspects: ['members'],
     // A pod's own terminationGracePeriodSeconds may be longer than 120 s.
     budget: { expected: seconds(30), deadline: minutes(10) },
-    guards: [...guards, pausingBrokerGuard, restartPossibleGuard, recordLossOnRestartGuard(disks.facts)],
+    guards: [
+      ...guards.map(withLockoutAdvice),
+      pausingBrokerGuard,
+      restartPossibleGuard,
+      recordLossOnRestartGuard(disks.facts),
+    ],
     stop: { grace: GRACEFUL_STOP_MS },
     resolve: async (world) => {
       const { broker, member: name, healthy } = failedBroker.value()
@@ -233,10 +253,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
  * Kafka).
  */
 const retriesRegistrationItself = (now: Survey, broker: number): boolean =>
-  now.coordination.known &&
-  now.coordination.value.kind === 'kraft' &&
-  hasQuorum(now) &&
-  findBrokerById(now, broker)?.registered.known === false
+  usesKraft(now) && hasQuorum(now) && findBrokerById(now, broker)?.registered.known === false
 
 interface RegistrationExpiryTarget {
   readonly broker: number
@@ -261,6 +278,8 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
       const state = getNodeState(findNodeByName(now, failedBroker.value().member))
       if (state === 'running' || state === 'paused')
         return { nothing: `the broker ${state === 'running' ? 'runs' : 'is paused'}, so the registration is its own` }
+      if (usesKraft(now) && isIsrHidden(now))
+        return { nothing: 'with KRaft, the starting broker itself waits for that' }
       if (retriesRegistrationItself(now, failedBroker.value().broker))
         return {
           mayContinue: true,

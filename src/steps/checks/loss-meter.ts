@@ -85,6 +85,17 @@ export const requireFullBaseline = ({ step }: Decision<RecordLossBaseline>, befo
   },
 })
 
+/** Builds the step that records the partitions after the first starts, if no broker could show them before. */
+export const completeBaseline = (disks: ReplicaDisks): Step => {
+  const { step } = disks.record('compare-replicas')
+  const isComplete = () => disks.baselines().some(({ inSync }) => inSync !== null)
+  return {
+    ...step,
+    resolve: async (world: ReadWorld) =>
+      isComplete() ? { nothing: 'the partitions are recorded' } : step.resolve(world),
+  }
+}
+
 /** What a scenario knows that the baselines do not. */
 interface ScenarioLossHints {
   /** Why more may be lost than the logs show. */

@@ -13,7 +13,12 @@ import { compact, pushToGroup, unique } from '../../collections.ts'
 import type { FailedReads } from '../../engine/step/fields.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
-import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
+import {
+  isIsrHidden,
+  isOutOfService,
+  listHostedPartitions,
+  servesOldConnections,
+} from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getDiskFitness } from '../../judgement/guards/partitions.ts'
 import {
@@ -217,13 +222,15 @@ const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
 
 /**
  * Returns the brokers whose disks must be read before the `restarting` ones start. If the partitions could not be read,
- * it returns all brokers if one of them starts together with the quorum or `all` is set, and otherwise none.
+ * it returns all brokers if one of them starts together with the quorum, only a restart can show the ISRs, or `all` is
+ * set, and otherwise none.
  */
 export const selectDisksToList = (now: Survey, restarting: readonly number[], all = false): readonly number[] => {
   // Without the brokers, no disk can be found. The failed listings then keep these brokers from starting.
   if (!hasFacts(now, 'brokers')) return restarting
   const ids = listAllBrokerIds(now)
-  if (!now.partitions.known) return all || ids.some((id) => startsBeforeIsrKnown(now, id)) ? ids : []
+  if (!now.partitions.known)
+    return all || isIsrHidden(now) || ids.some((id) => startsBeforeIsrKnown(now, id)) ? ids : []
   const inSync = buildRunningIsrLookup(now, restarting)
   const selected = new Set<number>()
   for (const row of now.partitions.value.rows()) {
@@ -292,6 +299,7 @@ const describeUnreadDisks = (now: Survey, disks: ReplicaFacts['disks']): readonl
 const summarizeComparison = (
   now: Survey,
   compared: readonly ReplicaComparison[],
+  unserved: readonly ReplicaComparison[],
   { disks }: ReplicaFacts,
   partitions: number | null,
 ): Pick<RecordedBaseline, 'summary' | 'hasFindings'> => {
@@ -304,7 +312,7 @@ const summarizeComparison = (
           : `every partition has a running replica in sync (${partitions} checked)`,
     }
 
-  const behind = compared.flatMap(({ name, behind: incomplete }) =>
+  const behind = unserved.flatMap(({ name, behind: incomplete }) =>
     incomplete.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
   )
   const missing = compared.flatMap(({ name, missing: records }) =>
@@ -360,11 +368,12 @@ export const createReplicaDisks = (
   let projectedCopies: Survey['projectedCopies']
   /** In a dry run: the losses that the operator would have accepted at earlier starts. */
   let projectedLosses: NonNullable<Survey['projectedLosses']> = []
-  // The next five values are explained at the fields of the same name in `ReplicaFacts`.
+  // The next six values are explained at the fields of the same name in `ReplicaFacts`.
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
   const copyFailures = new Map<string, FailedReplicaCopy[]>()
   const accepted = new Map<string, number>()
   const olderDisks: number[] = []
+  const growingDisks = new Set<number>()
   const unrepaired = new Map<number, UnrepairedReplicas>()
   const leaderStarts = createLeaderStarts()
   const decisions: Decision<RecordedBaseline>[] = []
@@ -379,6 +388,7 @@ export const createReplicaDisks = (
     gone,
     starting: failed().map(({ broker }) => broker),
     olderDisks,
+    growingDisks,
     copyFailures,
     unrepaired,
     trimmedLeaders: leaderStarts.trimmed,
@@ -425,6 +435,7 @@ export const createReplicaDisks = (
         detail: `reading the replicas of broker ${broker}`,
         measure: { done, total: selected.length, unit: 'disks' },
       })
+      if (servesOldConnections(now, broker)) growingDisks.add(broker)
       disks.set(broker, await listDisk(world, now, node))
       if (node !== undefined) listedIncarnations.set(broker, getIncarnationKey(node))
       done += 1
@@ -512,6 +523,10 @@ export const createReplicaDisks = (
     // The discovery of an older disk changes the facts, so the comparison is repeated.
     const compared = (await findOlderDisks(world, now, offline)) ? compare() : offline
     const comparedFacts = currentFacts()
+    // Brokers that still serve are restarted one by one. Their logs measure the loss, but need no repair.
+    const dead = notYetStarted.filter((broker) => !servesOldConnections(now, broker))
+    const unserved =
+      dead.length === notYetStarted.length ? compared : compareOfflinePartitions(now, comparedFacts, dead)
 
     const inSync = buildRunningIsrLookup(now, restarting)
     const singleReplica = [...(table?.rows() ?? [])]
@@ -530,13 +545,13 @@ export const createReplicaDisks = (
         ...singleReplica.map((one) => [one.name, buildCommittedBaseline(one, restarting)]),
         ...compared.map((one) => [one.name, buildPartitionBaseline(one, olderDisks)]),
       ]),
-      endangered: compared
+      endangered: unserved
         .filter(({ behind, eligible }) => eligible !== null && behind.some(isOnIntactDisk))
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
-      isUneven: compared.some(({ behind }) => behind.some(isOnIntactDisk)),
+      isUneven: unserved.some(({ behind }) => behind.some(isOnIntactDisk)),
       uncleanTopics,
-      ...summarizeComparison(now, compared, comparedFacts, table?.size ?? null),
+      ...summarizeComparison(now, compared, unserved, comparedFacts, table?.size ?? null),
     }
     if (compared.length > 0 && !isProjected(now))
       journalDiskLoss(world, [...recorded(), ...laterBaselines, baseline], true)
@@ -639,7 +654,7 @@ export const createReplicaDisks = (
 
 /**
  * Surveys until the partitions are known, so that one slow answer does not leave the run without a baseline. It does
- * not wait for them if there is no quorum.
+ * not wait for them if there is no quorum, or if no broker accepts a connection.
  */
 export const surveyWithPartitions = (
   world: ReadWorld,
@@ -647,7 +662,7 @@ export const surveyWithPartitions = (
 ): Promise<Survey> =>
   world.survey(['members', 'brokers', 'coordination', 'partitions'], (now) => {
     const hasNoQuorum = now.coordination.known && isKnownFalse(now.coordination.value.quorum)
-    return [now.members, now.brokers, ...(hasNoQuorum ? [] : [now.partitions]), ...selectMore(now)]
+    return [now.members, now.brokers, ...(hasNoQuorum || isIsrHidden(now) ? [] : [now.partitions]), ...selectMore(now)]
   })
 
 /** Returns the running broker processes, except those that refuse connections: their disks may not match the ISR. */

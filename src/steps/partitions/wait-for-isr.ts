@@ -21,11 +21,11 @@ import {
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import {
   describeLogDirRepair,
-  findConnectionFailure,
   findMissingMetadataReason,
   formatFailedLogDirs,
   getBrokerStatus,
   isOutOfService,
+  listUnconnectableBrokers,
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { createGrowingLagReporter } from '../../judgement/plans/growing-lag.ts'
@@ -50,7 +50,7 @@ import {
   waitsForOtherBrokers,
 } from '../../judgement/preexisting.ts'
 import { advise } from '../../model/advice.ts'
-import { explainUnread, hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
+import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, valueOrSafeChoice } from '../../model/known.ts'
 import {
   formatPartition,
@@ -351,7 +351,7 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
     return { state: 'unknown', detail: `kdr cannot tell whether broker ${unread.id} is registered` }
 
   // Ignore the brokers that accept no new connections: no replica can copy from them, and a later step restarts them.
-  const unconnectable = listAllBrokerIds(now).filter((id) => findConnectionFailure(now, id) !== null)
+  const unconnectable = listUnconnectableBrokers(now)
   const silent = now.brokers.value.filter(
     ({ id, registered, reachable }) =>
       isKnownTrue(registered) && !isKnownTrue(reachable) && !unconnectable.includes(id),
@@ -396,7 +396,7 @@ const checkCopying = (
     : copying
 }
 
-const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepProgress => {
+export const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepProgress => {
   const node = findNodeByName(now, member)
   const state = getNodeState(node)
   if (state === 'pending') {

@@ -234,8 +234,8 @@ describe('the wording of kdr diagnose', () => {
                broker 3 (kafka3) runs, but accepts no new connection: its certificate
                has expired, at 2026-01-15T03:00:00.003Z. The clock of this machine
                says 2026-01-15T03:00:30.003Z
-      Impact:  2 of 9 partitions have no leader that clients reach; topics:
-               __consumer_offsets, orders
+      Impact:  2 of 9 partitions have a leader that kdr cannot connect to (old
+               connections may still work); topics: __consumer_offsets, orders
       Do not:  restart any other broker until this one is repaired
       By hand: renew the certificate of broker 3, then restart with:
                kdr recover single-broker --broker 3 --if-needed --cluster simulated

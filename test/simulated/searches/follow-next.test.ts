@@ -8,7 +8,7 @@ import { KdrError } from '../../../src/errors.ts'
 import { type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { type FollowedAdvice, followNext } from '../follow-next.ts'
+import { type FollowedAdvice, followNext, openWithRecords } from '../follow-next.ts'
 import { findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
@@ -25,23 +25,11 @@ const SINGLE_FAULT_CLUSTERS: typeof CLUSTERS = {
   StatefulSets: { mode: 'zookeeper', set: true },
 }
 
-const open = (options: Partial<SimulationOptions>): Simulation =>
-  openSimulation({ registries: 2, partitions: 3, ...options })
-
-const openWithRecords = async (options: Partial<SimulationOptions>): Promise<Simulation> => {
-  const simulation = open(options)
-  for (const partition of [0, 1, 2])
-    await simulation.write.kafka.append(
-      { topic: 'orders', partition },
-      [{ key: null, value: Buffer.from('first') }],
-      NO_ABORT,
-    )
-  return simulation
-}
-
 /** No diagnosis finds a deleted topic or a reset group. */
 const listFaults = (options: Partial<SimulationOptions>): readonly Fault[] =>
-  open(options).faults.supported.filter((fault) => getFaultRecipe(fault).hits !== 'data')
+  openSimulation({ registries: 2, ...options }).faults.supported.filter(
+    (fault) => getFaultRecipe(fault).hits !== 'data',
+  )
 
 /** false: this cluster cannot have the fault now. */
 const inject = (simulation: Simulation, fault: Fault, broker?: number): Promise<boolean> =>

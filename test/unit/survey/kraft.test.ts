@@ -38,6 +38,7 @@ const stage = (): Staged => {
       looking,
       sim.ports.platform.members(NO_ABORT).then((members) => known(members, 'simulated')),
       Promise.resolve(unknown('not asked', 'Metadata')),
+      async () => false,
     )
     if (!seen.known) throw new Error(seen.why)
     return seen.value

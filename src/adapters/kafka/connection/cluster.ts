@@ -9,6 +9,7 @@
 import { inChunks, sumBy } from '../../../collections.ts'
 import { hasCode, KdrError } from '../../../errors.ts'
 import type { ClusterCapabilities } from '../../../model/capabilities.ts'
+import { PLAINTEXT_PREFIX } from '../../../model/quorum.ts'
 import { raceAbort } from '../../../ports/async.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import {
@@ -155,9 +156,16 @@ export class ClusterClient {
     if (existing !== undefined && !existing.broken) return existing
     if (lane === 'read' && existing?.hasAnswered) this.#lostConnections += 1
 
+    const settings = endpoint.startsWith(PLAINTEXT_PREFIX)
+      ? { ...this.#settings, tls: null, sasl: null }
+      : this.#settings
     // A timeout normally destroys a link ('breaks'). A link for configs stays open instead ('lingers'), so that
     // `findPendingConfigsBroker` can see whether the broker still owes its response.
-    const link = new BrokerLink(endpoint, this.#settings, lane === 'configs' ? 'lingers' : 'breaks')
+    const link = new BrokerLink(
+      endpoint.replace(PLAINTEXT_PREFIX, ''),
+      settings,
+      lane === 'configs' ? 'lingers' : 'breaks',
+    )
     this.#links.set(key, link)
     return link
   }

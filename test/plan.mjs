@@ -66,7 +66,7 @@ const SIMULATION_FILES = take(
   'simulated/*/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
   'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
   'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
-  'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|elections|all-nodes|expired-certificates)',
+  'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|all-nodes|expired-certificates)',
   'simulated/*/(*kill|disturbed-calls|seeds|life|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
 )
 

@@ -142,7 +142,7 @@ export interface RehearsalDeps<Options> {
   readonly observe: SurveyTaker
   /** Finds the disaster that a survey shows. */
   readonly diagnose: (now: Survey) => Diagnosis
-  /** Like `diagnose`, but also compares the cluster with its backup store. Omitted where there can be none. */
+  /** The operation `diagnose`, which also reads the backup store and the log starts. */
   readonly diagnoseWithStore?: (now: Survey) => Promise<Diagnosis>
   readonly events: EventSink
   readonly interrupt: InterruptSource

@@ -10,7 +10,7 @@
 import { omitUndefined } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
-import { nameScenario, type Survey } from '../model/survey.ts'
+import { DIAGNOSIS_ASPECTS, nameScenario, type Survey } from '../model/survey.ts'
 import { buildVerdict, listUrgentNeeds, type Opening } from '../model/verdict.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -142,7 +142,7 @@ export const rehearse = async <Options>(
 
   const { lacksData, changes, endsAt } = rehearsal
   const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal)
-  const absentFailure = findAbsentFailure(rehearsal)
+  const absentFailure = await findAbsentFailure(rehearsal)
   let hint = rehearsalHint
   if (absentFailure !== null) hint = kdr('recover', absentFailure, '--dry-run', '--assume-failure')
   // With --assume-failure, do not ask the diagnosis for advice: it would advise recovering nodes that are healthy.
@@ -188,11 +188,13 @@ const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
 }
 
 /** Returns the name of the scenario if its dry run has ended early on a healthy cluster, and otherwise null. */
-const findAbsentFailure = ({ deps, memory: { last }, isOver }: RehearsalState): string | null => {
+const findAbsentFailure = async ({ deps, memory: { last }, isOver }: RehearsalState): Promise<string | null> => {
   const { id, isOwnRecovery } = deps.scenario
   if (!deps.isDryRun || !isOver || deps.assumesFailure || isOwnRecovery === undefined) return null
-  if (last === null || deps.diagnose(last).verdict !== 'healthy') return null
-  return nameScenario(id, last)
+  if (last === null || deps.interrupt.signal.aborted || deps.diagnose(last).verdict !== 'healthy') return null
+  const now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal)
+  const { incidents, storedData } = await (deps.diagnoseWithStore ?? deps.diagnose)(now)
+  return incidents.length > 0 || storedData === 'missing' ? null : nameScenario(id, last)
 }
 
 /** Ends a dry run with its list of changes. On a healthy cluster, it also names the other ways to rehearse. */

@@ -39,8 +39,10 @@ describe('the command line', () => {
       expect(text).toMatch(/not:? elect preferred leaders/)
     }
     expect(await readHealth()).toMatchObject({ result: 'FAIL', evidence: expect.stringContaining(lack) })
+    expect((await run(5, 'recover multi-broker --dry-run')).text).not.toContain('nothing is broken')
     await run(0, 'recover --allow restart,change,stop --confirm prod')
     await run(0, 'diagnose --check')
+    expect((await run(5, 'recover multi-broker --dry-run')).text).toContain('nothing is broken')
   })
 
   it('does not pass the health of a cluster that has lost its data', async () => {

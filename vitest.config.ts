@@ -25,6 +25,7 @@ const RELOADING_FILES = [
   'test/simulated/*/{abandon-command,incident-report,left-changes,missing-data,objectives,quiet-cluster,restore-broker-failure}.test.ts',
   'test/simulated/restore/planted-mistakes.test.ts',
   'test/simulated/output/command-screens.test.ts',
+  'test/simulated/*/{one-diagnosis,restore-gaps,restore-releases}.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
   'test/simulated/diagnosis/{reset-ways-out,shrunken-logs,write-test}.test.ts',
 ]

@@ -22,6 +22,7 @@ import { composeRun } from './harness.ts'
 import { getRecordId } from './ledger.ts'
 import { diagnoseComposed, operate } from './operations.ts'
 import type { Simulation } from './simulation.ts'
+import { UNASKED_FACT } from './unasked-facts.ts'
 
 /** Partitions without a serving leader, or without one of their replicas. */
 const listDegradedPartitions = ({ world }: Simulation): readonly string[] => {
@@ -96,7 +97,10 @@ const passesVerification = async (simulation: Simulation): Promise<boolean> => {
     scenario: { id: VERIFY_RUNBOOK_ID },
     options,
   } as unknown as RunDeps<VerifyOptions>
-  return (await operate(run).catch(() => null))?.exit === 'ok'
+  const result = await operate(run).catch(() => null)
+  // A verification that ends at a trap claims nothing, and would pass every search.
+  if (result?.why.includes(UNASKED_FACT)) throw new Error(result.why)
+  return result?.exit === 'ok'
 }
 
 const passesReadiness = async (simulation: Simulation): Promise<boolean> => {

@@ -2,7 +2,7 @@
 // Such a fact is unknown or omitted on every cluster, so the code that depends on it would never work.
 import { isWriteStep, type Runbook, type Step } from '../../src/engine/step.ts'
 import { isUnknownBecause, type Known } from '../../src/model/known.ts'
-import type { Survey, SurveyAspect } from '../../src/model/survey.ts'
+import { DIAGNOSIS_ASPECTS, type Survey, type SurveyAspect } from '../../src/model/survey.ts'
 import type { SurveyTaker } from '../../src/survey/observe.ts'
 import { mapParts } from './map-parts.ts'
 
@@ -89,6 +89,8 @@ const trapTask = (step: Step): Step => {
   const reader = `the task ${step.id}`
   const traps = new Map<string, (now: Survey) => Survey>()
   const trap = (now: Survey, asked: readonly SurveyAspect[] = []): Survey => {
+    // Such a survey goes to the operation `diagnose`, which is exempt like `world.diagnose` below.
+    if (DIAGNOSIS_ASPECTS.every((aspect) => asked.includes(aspect))) return now
     const setTraps = traps.get(`${asked}`) ?? createTrapSetter(reader, asked)
     traps.set(`${asked}`, setTraps)
     return setTraps(now)

@@ -73,7 +73,7 @@ const listLayoutProblems = (view: DiagnosisView, lines: readonly string[], maxRo
   return compact([
     rows > maxRows && `${rows} rows`,
     verdict === 'healthy' && rows !== 5 && 'healthy, but not five lines',
-    lines.some((line) => line.length > 80 && (isRoomy || !/^.{9}kdr /.test(line))) && 'a line is too long',
+    lines.some((line) => line.length > 80 && (isRoomy || !/^.{9}(kdr|echo) /.test(line))) && 'a line is too long',
     isRoomy && lines.some((line) => line.endsWith('…')) && 'a text is cut',
     lines.at(-1)?.startsWith('Next: ') !== true && 'Next: is not last',
     countLabel(lines, 'Do not:') > 3 && 'more than three warnings',

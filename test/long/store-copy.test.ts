@@ -16,7 +16,10 @@ const RCLONE_VERSION = '1.73.3'
 
 const listIncrements = (folder: string) => readdirSync(folder).filter((file) => /^incremental.*\.tar\.gz$/.test(file))
 
-it('keeps a copy that restores every record after the original is emptied', async ({ onTestFinished }) => {
+it('keeps a copy that restores every record after the original is emptied', async ({
+  onTestFinished,
+  onTestFailed,
+}) => {
   const rclone = installIntoCache(`rclone-${RCLONE_VERSION}`, (folder) => [
     ...['micromamba', 'create', '-qy', '-p', folder, '-c', 'conda-forge'],
     `rclone=${RCLONE_VERSION}`,
@@ -47,12 +50,14 @@ it('keeps a copy that restores every record after the original is emptied', asyn
   })()
   let child: ChildProcess | undefined
   const onLab = ['--cluster', lab.name, '--store']
-  const flags = ['--every', '5s', '--listen', await findClosedAddress(), '--allow', 'delete', '--confirm', store]
+  // kdr protect merges and deletes only once in 30 rounds.
+  const flags = ['--every', '1s', '--listen', await findClosedAddress(), '--allow', 'delete', '--confirm', store]
   const protecting = lab.sandbox.kdr(['protect', ...onLab, store, ...flags], {
     started: (own) => {
       child = own
     },
   })
+  onTestFailed(async () => console.log(await protecting))
 
   try {
     await waitUntil('four incremental backups', async () => listIncrements(store).length >= 4, 120_000)
@@ -61,9 +66,12 @@ it('keeps a copy that restores every record after the original is emptied', asyn
     expect(listIncrements(copy)).toContain(missed)
     expect(readdirSync(copy).filter((file) => file.startsWith('.'))).toEqual([])
 
-    await waitUntil('the deletion of a merged backup', async () => !existsSync(path.join(store, missed)), 420_000)
+    // A backup that is alone in its minute is not merged yet, so any of the copied ones counts.
+    const listDeleted = () => listIncrements(copy).filter((file) => !existsSync(path.join(store, file)))
+    await waitUntil('the deletion of a merged backup', async () => listDeleted().length > 0, 420_000)
+    const [deleted] = listDeleted()
     await runScript()
-    expect(listIncrements(copy)).not.toContain(missed)
+    expect(listIncrements(copy)).not.toContain(deleted)
   } finally {
     isWriting = false
     child?.kill()

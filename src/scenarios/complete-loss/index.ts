@@ -14,7 +14,7 @@ import type { ScenarioDecision } from '../../judgement/diagnosis/table.ts'
 import { KEEP_BACKUPS, KEEP_VOLUMES, NO_NEW_TOPICS } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, listDataNodes, toLossResolution } from '../../judgement/loss/complete-loss.ts'
-import { advise, asNext, kdr, type Message } from '../../model/advice.ts'
+import { advise, adviseDoctor, asNext, kdr, type Message } from '../../model/advice.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { isKnownAs } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
@@ -39,6 +39,9 @@ const adviseOnUnseenDisks = (survey: Survey): { readonly advice?: Message } => {
   const [hint = `mount or attach the disks of ${joinTruncatedNames(unseen)}`] = unseen
     .flatMap(({ volumes }) => volumes)
     .flatMap(({ state }) => (state.known ? [] : (state.hint ?? [])))
+  // A rebuild refuses while the quorum runs.
+  if (!listDataNodes(survey).every(({ state }) => isKnownAs(state, 'stopped')))
+    return { advice: advise`${asNext(hint)}; ${adviseDoctor()}` }
   const rebuild = kdr('recover', 'complete-loss', '--gone', unseen.map(({ name }) => name).join())
   return { advice: advise`${asNext(hint)}. If the data is lost for good: ${rebuild}` }
 }

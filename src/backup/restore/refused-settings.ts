@@ -25,7 +25,7 @@ export const decodeRefusedSettings = (plan: StoredPlan): readonly RefusedSetting
         return topic && key ? { topic, key, value, why } : []
       })
 
-/** Reads which topic settings a plan or a report says are left out or adapted. Journals have only their descriptions. */
+/** Reads the topic settings that a plan or a report has left out or adapted. Journals have only their descriptions. */
 export const decodeOmittedSettings = (
   items: readonly NotRestoredItem[],
 ): readonly Pick<RefusedSetting, 'topic' | 'key'>[] =>

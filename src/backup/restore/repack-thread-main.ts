@@ -1,5 +1,5 @@
-// The program of a worker thread that repacks batches. It answers null for a damaged batch. The main thread then repeats
-// the job, and so gets the error with its code.
+// The program of a worker thread that repacks batches. It answers null for a damaged batch. The main thread then
+// repeats the job, and so gets the error with its code.
 import { on } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
 import { parentPort } from 'node:worker_threads'

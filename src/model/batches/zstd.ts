@@ -1,4 +1,4 @@
-// The zstd library, for batches and for segments. Node has its own only since 22.15, and some versions of that read only
+// The zstd library, for batches and for segments. Node has its own only since 22.15, and some versions read only
 // the first of several frames. The library cannot stop at a size, so call `computeZstdMaxSize` before it decodes.
 import { createRequire } from 'node:module'
 import { KIB } from '../../units.ts'

@@ -1,7 +1,7 @@
 // Finds and judges the differences between a backup and the cluster into which it was restored. All functions are pure.
 //
-// The expected side comes from the backup and the operator's flags (expected.ts), so that a mistake of the planner shows
-// too. The plan only explains differences: it tells where a load began, what kdr has announced, and what it has verified.
+// The expected side comes from the backup and the operator's flags (expected.ts), so that a mistake of the planner
+// shows too. The plan only explains differences: where a load began, what kdr has announced, and what it has verified.
 import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'

@@ -200,7 +200,7 @@ describe('runs of an earlier release', () => {
 
   it('reports the recovery time and the data loss of the rebuild', async () => {
     const report = await text(['runs', 'report', REBUILT])
-    expect(report).toContain('1 min 36 s; target: 4 h')
+    expect(report).toContain('at least 1 min 36 s since the failure (this run: 1 min 36 s); target: 4 h')
     expect(report).toContain('the records of 1 min 20 s; target: at most those of 1 h')
   })
 })

@@ -1,6 +1,6 @@
 // The tasks of kdr protect on a simulated cluster, for tests that run them one after the other.
 import { expect } from 'vitest'
-import { createProtectTasks } from '../../src/backup/protect/protector.ts'
+import { createProtectTasks, runProtector } from '../../src/backup/protect/protector.ts'
 import {
   completeProtectSchedule,
   judgeProtection,
@@ -51,6 +51,8 @@ export const startProtect = (
       await rounds.observeStore(NO_ABORT)
       return rounds.backUp(NO_ABORT).then(() => null, errorMessage)
     },
+    /** Runs all tasks side by side instead, as the command does. */
+    run: (signal: AbortSignal) => runProtector(setup, status, signal),
     backUpOpened: () => opened.backUp(rounds.openedTopics, NO_ABORT),
     verify: () => verifier.verify(rounds.clusterId, NO_ABORT),
     tidy: () => upkeep.merge(rounds.clusterId, NO_ABORT).then(() => upkeep.remove(NO_ABORT)),

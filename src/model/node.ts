@@ -78,7 +78,7 @@ export interface NodeExitStatus {
 export const wasKilled = ({ lastExit }: ClusterNode): boolean =>
   lastExit.known && lastExit.value?.signal === 'SIGKILL' && !lastExit.value.oomKilled
 
-export interface ZooKeeperFormat {
+interface ZooKeeperFormat {
   /** Whether any directory of the node has the folder of a metadata log, or may have it because it is unread. */
   readonly mayHaveMetadataLog: boolean
 }

@@ -60,7 +60,7 @@ export const hasExitedWithError = (node: ClusterNode): boolean => {
 }
 
 /** Returns the error at the end of the log of a process that has exited with an error code. */
-export const findUnrecognisedError = (node: ClusterNode): string | undefined =>
+const findUnrecognisedError = (node: ClusterNode): string | undefined =>
   hasExitedWithError(node) ? node.finalError : undefined
 
 const COMPARED_CHARS = 200

@@ -58,13 +58,21 @@ const findLastingRefusal = (now: Survey, broker: number): GuardRefusal | undefin
   return guards.flatMap((guard) => guard.check(now, { broker })).find(({ lacksData }) => !lacksData || isIsrHidden(now))
 }
 
-/** Lists the serving brokers that are in sync with none of these leaders, although they follow one. */
-const listStrandedFollowers = (now: SurveyWith<'brokers' | 'partitions'>, leaders: readonly number[]) => {
-  const led = listAllPartitions(now).filter(({ leader }) => leaders.includes(leader))
-  return listAllBrokerIds(now).filter((id) => {
-    const followed = led.filter(({ replicas }) => replicas.includes(id))
-    return isBrokerUp(now, id) && followed.length > 0 && followed.every(({ isr }) => !isr.includes(id))
-  })
+/**
+ * Returns the refusal if a serving broker is out of sync with these brokers, whose certificates have expired. An earlier
+ * run may have restarted it, and the next restart would take a second replica away.
+ */
+export const refuseBesideLaggingBroker = (now: Survey, expired: readonly number[]) => {
+  if (expired.length < 2 || !hasFacts(now, 'brokers', 'partitions')) return null
+  const led = listAllPartitions(now).filter(({ leader }) => expired.includes(leader))
+  const lagging = listAllBrokerIds(now).filter(
+    (id) => isBrokerUp(now, id) && led.some(({ replicas, isr }) => replicas.includes(id) && !isr.includes(id)),
+  )
+  if (lagging.length === 0) return null
+  return {
+    blocked: `${nameBrokers(lagging, 'is', 'are')} not in sync, so kdr restarts no other broker yet`,
+    hint: `if ${nameBrokers(lagging, 'stays', 'stay')} out of sync, ${adviseRestartsByHand(now)}`,
+  }
 }
 
 const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonly number[]): ConnectionRepair => {
@@ -73,12 +81,8 @@ const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonl
   const refusal = findLastingRefusal(now, dead ?? first)
   if (refusal !== undefined) return repairByHand(now, refusal)
 
-  const stranded = expired.length > 1 && hasFacts(now, 'partitions') ? listStrandedFollowers(now, expired) : []
-  if (stranded.length > 0)
-    return {
-      advice: `if ${nameBrokers(stranded, 'stays', 'stay')} out of sync, ${adviseRestartsByHand(now)}`,
-      flags: null,
-    }
+  const lagging = refuseBesideLaggingBroker(now, expired)
+  if (lagging !== null) return { advice: lagging.hint, flags: null }
 
   const needsForce = (broker: number) =>
     minIsrGuard()

@@ -21,6 +21,7 @@ import {
   waitFor,
 } from '../../engine/step.ts'
 import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { refuseBesideLaggingBroker } from '../../judgement/brokers/connection-repair.ts'
 import {
   findMissedFact,
   findMissedPing,
@@ -241,7 +242,10 @@ export const planBrokerStarts = (
         now,
         order.map(({ broker }) => broker),
       )
-      return { target: { ...plan, notes, order, expired } }
+      // A broker that this run has started is still catching up, and the guard of the next stop waits for it.
+      const hasOnlyRestarts = expired.length === dead.length
+      const refusal = hasOnlyRestarts ? refuseBesideLaggingBroker(now, expired) : null
+      return refusal ?? { target: { ...plan, notes, order, expired } }
     },
     // Journals of older releases lack these lists, and the groups.
     migrate: (journalled) => {

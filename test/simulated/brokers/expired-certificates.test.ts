@@ -102,6 +102,7 @@ describe.each([
     expect(why).toContain('broker 1 has copied nothing')
     expect(hint).toMatch(BY_HAND)
     expect(await readAdvice(simulation)).toMatch(BY_HAND)
+    expect((await run(simulation, FORCED)).hint).toMatch(BY_HAND)
     expect(listStops(simulation)).toEqual(['kafka1'])
   })
 

@@ -18,6 +18,10 @@ const hasKraftMetadata = ({ members }: Survey): boolean =>
   members.known &&
   members.value.some(({ volumes }) => volumes.some(({ metadata, zooKeeperFormat }) => metadata && !zooKeeperFormat))
 
+/** ZooKeeper may have been stopped for the upgrade, and then cannot say whether the cluster was migrated. */
+const hasZooKeeperNodes = ({ members }: Survey): boolean =>
+  members.known && members.value.some(({ roles }) => roles.includes('zookeeper'))
+
 const isUnmigratedCluster = (now: Survey): boolean => {
   const view = getZooKeeperView(now)
   return view !== null && isKnownFalse(view.migrating)
@@ -31,7 +35,7 @@ const findZooKeeperDisk = (now: Survey, { volumes }: ClusterNode) =>
   volumes.find(({ zooKeeperFormat }) => {
     if (zooKeeperFormat === undefined) return false
     return zooKeeperFormat.mayHaveMetadataLog
-      ? isUnmigratedCluster(now) && !hasKraftMetadata(now)
+      ? (isUnmigratedCluster(now) || hasZooKeeperNodes(now)) && !hasKraftMetadata(now)
       : isUnmigratedCluster(now) || !hasKraftMetadata(now)
   })
 

@@ -5,6 +5,7 @@ import { classifyFailure } from '../../../../src/judgement/brokers/classify-fail
 import { listNodeCauses } from '../../../../src/judgement/diagnosis/causes.ts'
 import { zooKeeperDiskGuard } from '../../../../src/judgement/guards/zookeeper-disk.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
+import { unknown } from '../../../../src/model/known.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
@@ -139,6 +140,11 @@ describe('Kafka 4 on a broker of a ZooKeeper cluster', () => {
   it.each([false, true])('never starts as a controller (a failed start has left a metadata folder: %s)', (hasFolder) =>
     expect(check(withOldDisk(makeHealthySurvey(), hasFolder))).toMatchObject([{ guard: 'CLUSTER', force: null }]),
   )
+
+  it('never starts as a controller while ZooKeeper does not answer', () => {
+    const survey = { ...withOldDisk(makeHealthySurvey(), true), coordination: unknown('no answer', 'ZooKeeper') }
+    expect(check(survey)).toMatchObject([{ guard: 'CLUSTER', force: null }])
+  })
 
   it('is not taken for a quorum that has lost its metadata', () => {
     const lost = changeQuorum(withOldDisk(makeHealthySurvey('combined')), { quorum: asKnown(false) })

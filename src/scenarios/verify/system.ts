@@ -128,7 +128,7 @@ const checkRegistryService = (
   now: Survey,
   expected: readonly SchemaKey[],
   probeFailures: ProbeFailures,
-  hasPlatform: boolean,
+  { platform: hasPlatform, schemas }: Pick<VerifyOptions, 'platform' | 'schemas'>,
 ): VerifyChecks => {
   const view = getRegistryView(now)
   if (now.registry.known && view === null)
@@ -138,7 +138,9 @@ const checkRegistryService = (
     )
   // A schema that was soft-deleted after the list was saved does not count as lost.
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
-  const checks = checkRegistryHealth(now, current, { judgesRecords: true, mustServe: current }).map((check) =>
+  // A baseline lists the schemas of the topic, also those that the registry hides from kdr's login.
+  const mustServe = schemas === null ? [] : current
+  const checks = checkRegistryHealth(now, current, { judgesRecords: true, mustServe }).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, probeFailures.get('probe-registry')) : check,
   )
   // kdr cannot read the stored schemas of a `standalone` registry, so it skips the checks that need them.
@@ -186,7 +188,7 @@ const checkConnectService = (now: Survey, hasPlatform: boolean, expected: readon
 /** Runs all checks of the system on one survey. `expected` lists the schemas that the registry must have. */
 const checkSystem = (
   now: Survey,
-  { thresholds, platform, baseline }: VerifyOptions,
+  { thresholds, platform, baseline, schemas }: VerifyOptions,
   expected: readonly SchemaKey[],
   probeFailures: ProbeFailures,
 ): VerifyChecks => {
@@ -202,7 +204,7 @@ const checkSystem = (
       : requireEveryVoter(now, check),
   )
   const services = [
-    checkRegistryService(now, expected, probeFailures, platform),
+    checkRegistryService(now, expected, probeFailures, { platform, schemas }),
     checkConnectService(now, platform, baseline?.connectors ?? []),
   ]
   return mergeVerifyChecks(nodes, toVerifyChecks(...kafka), ...services)

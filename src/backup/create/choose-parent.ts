@@ -36,7 +36,7 @@ import {
   judgeIncrement,
   planIncrementalReads,
 } from './incremental.ts'
-import { findTopicsToSkip, skipTopics } from './loading-topics.ts'
+import { findTopicsToSkip, skipPartitions, skipTopics } from './loading-topics.ts'
 import {
   type CreateBackupOptions,
   type CreateBackupPorts,
@@ -202,10 +202,12 @@ const checkParent = async (
   signal: AbortSignal,
 ): Promise<CheckedParent> => {
   const parent = candidate.manifest
-  const plans = skipTopics(source.plans, await findTopicsToSkip(ports, parent, source, signal))
+  const wanted = skipTopics(source.plans, await findTopicsToSkip(ports, parent, source, signal))
+  const { regrown, unanswered } = await findRegrownLogs(ports, candidate, wanted, signal)
+  const isUncompared = (plan: PartitionReadPlan) => plan.problem === null && unanswered.has(formatPartition(plan))
+  const plans = unanswered.size === 0 ? wanted : skipPartitions(wanted, isUncompared, 'its leader did not answer')
   const comparison = { parent, plans }
   const epochEnds = await readParentEpochEnds(ports, comparison, signal)
-  const regrown = await findRegrownLogs(ports, candidate, plans, signal)
   const compactionConfigs = await readCompactionConfigs(ports, comparison, signal)
   const unreadable =
     parent.status === 'complete' ? NO_PARTITIONS : await findUnreadablePartitions(ports, comparison, signal)

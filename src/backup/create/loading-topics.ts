@@ -29,20 +29,23 @@ export const describeLoadingTopic = (topic: string): InconsistentApplication => 
 export const listLoadingTopicsOfBackup = ({ inconsistent = [] }: ArchiveManifest): ReadonlySet<string> =>
   new Set(inconsistent.flatMap(({ why, topics }) => (decodeIncomplete(why) === 'loading' ? topics : [])))
 
-/**
- * Returns the read plans, changed so that the backup reads nothing of these topics, as if their partitions had not
- * answered.
- */
+/** Returns the read plans, changed so that the backup reads nothing of some partitions, as if they had not answered. */
+export const skipPartitions = (
+  plans: readonly PartitionReadPlan[],
+  isSkipped: (plan: PartitionReadPlan) => boolean,
+  problem: string,
+): readonly PartitionReadPlan[] => {
+  const unread = { logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, tail: null, neededBy: null, problem }
+  const rows = createReadPlanRows()
+  for (const plan of plans) rows.push(isSkipped(plan) ? { ...plan, ...unread } : plan)
+  return rows.list()
+}
+
 export const skipTopics = (
   plans: readonly PartitionReadPlan[],
   topics: ReadonlySet<string>,
-): readonly PartitionReadPlan[] => {
-  if (topics.size === 0) return plans
-  const unread = { logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, tail: null, neededBy: null }
-  const rows = createReadPlanRows()
-  for (const plan of plans) rows.push(topics.has(plan.topic) ? { ...plan, ...unread, problem: LOADING_REASON } : plan)
-  return rows.list()
-}
+): readonly PartitionReadPlan[] =>
+  topics.size === 0 ? plans : skipPartitions(plans, ({ topic }) => topics.has(topic), LOADING_REASON)
 
 /**
  * Returns the topics that an incremental backup must skip because a restore is loading them. One kind of topic is read

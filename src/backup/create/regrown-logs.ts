@@ -61,19 +61,20 @@ async function* readManifestsBackwards(
 
 /**
  * Returns the partitions (`orders-3`) whose log no longer has the last batch of the chain. A rollback restarts its node,
- * so kdr protect compares a log again only after it has connected again.
+ * so kdr protect compares a log again only after it has connected again. The backup must read nothing of the
+ * `unanswered` logs: a new last batch would hide a rollback from every later comparison.
  */
 export const findRegrownLogs = async (
   ports: CreateBackupPorts,
   parent: ParentCandidate,
   plans: readonly PartitionReadPlan[],
   signal: AbortSignal,
-): Promise<ReadonlySet<string>> => {
+): Promise<Record<'regrown' | 'unanswered', ReadonlySet<string>>> => {
   const { cache } = ports
   const key = `${parent.manifest.chain.id} ${ports.backup.countConnections?.()}`
   const due = cache?.comparedLogs?.key === key ? cache.comparedLogs.unsettled : null
   const [regrown, unanswered] = [new Set<string>(), new Set<string>()]
-  if (due?.size === 0) return regrown
+  if (due?.size === 0) return { regrown, unanswered }
 
   let pending: number[] = []
   for (const [at, plan] of plans.entries()) {
@@ -107,5 +108,5 @@ export const findRegrownLogs = async (
 
   // A regrown log stays unsettled, because this backup may still fail.
   if (cache !== undefined) cache.comparedLogs = { key, unsettled: new Set([...regrown, ...unanswered]) }
-  return regrown
+  return { regrown, unanswered }
 }

@@ -63,6 +63,36 @@ describe.each([0, 2])('an incremental backup after %i backups without records of
   })
 })
 
+describe.each(['round', 'backUpByHand'] as const)('a log whose comparison gets no answer (%s)', (backUp) => {
+  it.each([
+    ['is read again if it was rolled back', NEW, TRUNCATED],
+    ['is continued if it is the same', OLD, []],
+  ])('%s, while the other logs go on', async (_, time, restarts) => {
+    const { protect, orders, other, replaceTail, restore } = openStory()
+    await protect[backUp]()
+    replaceTail(makeBatch(10, 20, time), makeBatch(20, 25, NEW))
+    appendBatch(other, 1)
+    protect.cluster.connections += 1
+    protect.cluster.onFetch = ({ topic }, offset) => {
+      if (topic === 'orders' && offset === 19n) throw new KdrError('no answer', { code: 'no-leader' })
+    }
+    // kdr protect holds an incomplete backup back for a minute.
+    protect.now += 10_000
+    await protect[backUp]()
+    protect.now += 61_000
+    await protect[backUp]()
+    expect((await restore()).records).toHaveLength(20)
+    const { backup, records } = await protect.restoreLatest()
+    expect([backup.status, records['other-0']?.length]).toEqual(['incomplete', 11])
+
+    protect.cluster.onFetch = () => {}
+    protect.now += 10_000
+    await protect[backUp]()
+    expect(await restore()).toEqual({ records: listRecords(Buffer.concat(orders.batches)), restarts })
+    expect((await protect.restoreLatest()).backup.status).toBe('complete')
+  })
+})
+
 describe('kdr protect', () => {
   it.each(['start', 'reconnection'])('compares after its %s, and not in its usual rounds', async (event) => {
     const { protect, orders, other, replaceTail, restore } = openStory()

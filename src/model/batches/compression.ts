@@ -269,7 +269,13 @@ export const estimateExpandedBytes = (codec: number, data: Buffer, from: number,
 
 /** Loads the libraries of all codecs now, instead of on first use. */
 export const loadAllCodecs = (): void => {
-  for (const codec of Object.keys(CODEC_LOADERS)) getCodec(Number(codec))
+  for (const codec of Object.keys(CODEC_LOADERS)) {
+    try {
+      getCodec(Number(codec))
+    } catch {
+      // A library may have no binary for this platform. Only a run that needs the codec fails, at its first use.
+    }
+  }
 }
 
 /** Compresses the records of a batch. Throws `codec-unknown`. */

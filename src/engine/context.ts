@@ -13,7 +13,7 @@ import type { Message } from '../model/advice.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
 import { isKnownAs, type Known, known, unknown, valueForDisplay } from '../model/known.ts'
-import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity, wasKilled } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
@@ -84,9 +84,12 @@ const isEveryBrokerDown = (members: Survey['members']): boolean => {
   return brokers.length > 0 && brokers.every(isNodeDown)
 }
 
-/** The platform knows only the last stop of a node. If it has restarted the node, the failure may be older. */
-const hasFailureTime = ({ stoppedAt, restarts }: ClusterNode): boolean =>
-  stoppedAt !== undefined && isKnownAs(restarts, 0)
+/**
+ * The platform knows only the last stop of a node. The failure may be older if the platform has restarted the node, or
+ * if that stop ended a failed start, such as one by hand.
+ */
+const hasFailureTime = (node: ClusterNode): boolean =>
+  node.stoppedAt !== undefined && isKnownAs(node.restarts, 0) && (node.startErrors === undefined || wasKilled(node))
 
 const listStopTimes = (members: Survey['members']): Pick<ClusterSample, 'stoppedAt' | 'untimed'> => {
   const down = valueForDisplay(members, []).filter(

@@ -27,7 +27,7 @@ interface PageCluster {
 }
 
 export interface RunbookPage {
-  readonly runbook: Pick<Runbook<never>, 'title' | 'symptoms' | 'objectives' | 'outline'>
+  readonly runbook: Pick<Runbook<never>, 'id' | 'title' | 'symptoms' | 'objectives' | 'outline'>
   /** The runbook's tasks, with the team's own steps. */
   readonly parts: readonly RunbookPart[]
   readonly texts: PageTexts
@@ -177,9 +177,12 @@ const describeCluster = ({ name, platform, id, example }: PageCluster): string =
   `Filled in for cluster **${name}** (${platform}${id === null ? '' : `, cluster id ${id}`}), ${example}. ` +
   "Fill in the words in capitals. If a tool of Kafka runs on a broker that is down, name another broker's node."
 
-const describeTarget = ({ rto, rpoRecords, rpoWindow }: RunbookPage['runbook']['objectives']): string => {
+/** Only these runbooks measure a lost period. The others count records, even if their RPO is a period. */
+const LOST_PERIOD_RUNBOOK_IDS: readonly string[] = ['complete-loss', 'failover']
+
+const describeTarget = ({ id, objectives: { rto, rpoRecords, rpoWindow } }: RunbookPage['runbook']): string => {
   const loss =
-    rpoWindow === undefined
+    rpoWindow === undefined || !LOST_PERIOD_RUNBOOK_IDS.includes(id)
       ? `${rpoRecords} acknowledged records lost`
       : `at most the last ${formatDuration(rpoWindow)} of records lost`
   return `Target: recovered and verified within ${formatDuration(rto)}, ${loss}.`
@@ -205,7 +208,7 @@ export const renderRunbookPage = (page: RunbookPage): string => {
   const { runbook, cluster, notes } = page
   const paragraphs: readonly Paragraph[] = [
     [`# ${runbook.title}`],
-    [describeTarget(runbook.objectives)],
+    [describeTarget(runbook)],
     notes?.split('\n') ?? [],
     ['## Symptoms'],
     runbook.symptoms.map((symptom) => `- ${cluster === null ? '[ ] ' : ''}${symptom}`),

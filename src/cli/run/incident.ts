@@ -24,7 +24,9 @@ export const endIncident = async (
   diagnosis: Diagnosis,
 ): Promise<Loss | null> => {
   if (diagnosis.verdict !== 'healthy') return null
-  const incidentRuns = findIncidentRuns({ runs, healthyAt: readHealthyAt(runs, target) }, target, takenAt)
+  const sources = { runs, healthyAt: readHealthyAt(runs, target) }
+  // At time 0, the last run is not idle. An unfinished repair stays open however old it is, and needs this end too.
+  const incidentRuns = findIncidentRuns(sources, target, 0)
   const last = incidentRuns.at(-1)
   if (last === undefined) return null
   if (!isIncidentOver(diagnosis, { isVerified: false, hasLostData: involvesLostData(incidentRuns) })) return null
@@ -35,7 +37,7 @@ export const endIncident = async (
     printWrapped(terminal, `note: kdr could not record the end of the incident: ${errorMessage(error)}`)
   }
 
-  const loss = readLossSoFar(incidentRuns)
+  const loss = readLossSoFar(findIncidentRuns(sources, target, takenAt))
   if (!isLossFound(loss)) return null
   const amount = formatLostRecords(loss) ?? 'not known'
   printWrapped(terminal, `note: the cluster is healthy again after run ${last.run}. Its loss: ${amount}`)

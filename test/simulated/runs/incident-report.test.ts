@@ -25,6 +25,14 @@ it('begins with the stop of the broker, and includes a run that changed nothing'
   )
 })
 
+it('shows a period as the allowed loss only where kdr measures one', async () => {
+  const { kdr, deploy, configure } = openCommandLine()
+  configure({ objectives: { 'multi-broker': { rpo: '5m' }, 'complete-loss': { rpo: '5m' } } })
+  deploy()
+  expect((await kdr('show multi-broker')).text).toContain(', 0 acknowledged records lost')
+  expect((await kdr('show complete-loss')).text).toContain('at most the last 5 min of records lost')
+})
+
 const RECOVER = 'recover single-broker --allow restart,change'
 
 /** Kills a broker of a cluster whose RTO is 2 min. */
@@ -73,14 +81,29 @@ it.each([
   expect((await kdr(RECOVER)).text).toMatch(ending)
 })
 
-it.each(['a later run', 'verify system', 'diagnose'])('closes a failed repair after %s', async (end) => {
+it.each([
+  [{ code: 1, signal: null }, /Time: at least \S+ s since the failure/],
+  [{ code: 137, signal: 'SIGKILL' }, /Time: \S+ s since the failure/],
+])('judges the stop time of a start that ended with %o', async (exit, ending) => {
+  const { kdr, ports } = await stage()
+  reportStopTimes(ports, { lastExit: known({ ...exit, oomKilled: false }, 'test') })
+  Object.assign(ports.platform, { logs: async () => ['INFO Registered kafka:type=kafka.Log4jController MBean'] })
+  expect((await kdr(RECOVER)).text).toMatch(ending)
+})
+
+it.each([
+  ['a later run', 0],
+  ['verify system', 15],
+  ['diagnose', 15],
+  ['diagnose', 25 * 60],
+])('closes a failed repair after %s, %i min later', async (end, pause) => {
   const { kdr, ports, failOnce } = await stage()
   const run = await failOnce()
   if (end === 'a later run') await kdr(RECOVER)
   else {
     // This machine does not learn of the run on the other one, as after a repair by hand.
     await kdr(RECOVER, 'other')
-    await ports.clock.sleep(minutes(15))
+    await ports.clock.sleep(minutes(pause))
     expect((await kdr(end)).text).not.toContain('Next: kdr runs resume')
   }
   for (const command of ['runs list', `runs show ${run}`, `runs report ${run}`, `runs handover ${run}`, 'diagnose'])

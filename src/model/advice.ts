@@ -253,7 +253,7 @@ export interface AdviceRecord {
   readonly text: readonly TextPart[]
 }
 
-const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word) => /^--(allow|force)\b/.test(word))
+const grantsSomething = ({ words }: AdvisedCommand): boolean => words.some((word) => /^--(allow|force)(=|$)/.test(word))
 
 /** Converts a hint to plain data. A command with `--allow` or `--force` never becomes the next command. */
 export const toAdviceRecord = (hint: Message): AdviceRecord => {

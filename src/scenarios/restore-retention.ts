@@ -34,7 +34,7 @@ export const buildRetentionRunbook = (source: ArchiveSource): Runbook<RestoreOpt
     aspects: ['contents', 'declarations'],
     outline: toOutline(RETENTION_STEPS),
     steps: (options) => {
-      const suspended = findSuspendedRetention({ options, open: getChainOpener(options) })
+      const suspended = findSuspendedRetention({ options, open: getChainOpener({ ...options, isRetentionOnly: true }) })
       return arrangeTasks(RETENTION_STEPS, {
         findTopics: suspended.step,
         restoreRetention: restoreSuspendedRetention(suspended),

@@ -29,7 +29,7 @@ interface LatestRequest {
   identify(): Promise<TargetCluster | null>
   readonly toTime?: Instant | null
   readonly allowGaps?: true | undefined
-  /** What the operator restores, for the advice in errors. */
+  /** What the operator restores, for the advice in errors. Without it, kdr advises no restore. */
   readonly what?: string
 }
 
@@ -100,11 +100,11 @@ export const chooseLatest = async (
   const { backup: newest, passedOver } = chooseLatestBackup(listing, among, request.allowGaps)
   if (newest === null) {
     const rest = await findRemainder(store, listing, passedOver, signal)
-    const command = rest && formatGapRestore(rest.name, request.what ?? 'all', store.location)
+    const command = rest && request.what && formatGapRestore(rest.name, request.what, store.location)
     throw noUsableBackupError(
       store.location,
       listing,
-      rest && { ...rest, hint: advise`to restore the rest: ${command}` },
+      rest && command ? { ...rest, hint: advise`to restore the rest: ${command}` } : rest,
     )
   }
   const afterReset = await findBackupAfterReset(store, listing, newest, signal)

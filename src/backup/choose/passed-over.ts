@@ -2,7 +2,8 @@
 // archive, and archives without their manifest file.
 import { compact, joinTruncatedBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { advise, joinAdvice, kdr } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, type Message } from '../../model/advice.ts'
+import { formatRestoreFlag } from '../../model/restore-flags.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { poll } from '../../ports/retry.ts'
@@ -12,7 +13,7 @@ import { filterUnlistedParts } from '../read/catalog.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
 import { classifyUnlistedArchives, readFinalManifestOfPart, type UnlistedArchive } from '../read/unlisted-archives.ts'
-import type { NotRestoredItem } from '../restore/options.ts'
+import { formatRestoreOfTopics, type NotRestoredItem, type RestoreOptions } from '../restore/options.ts'
 import { listStoredObjects } from '../small-objects.ts'
 import { parseBackupNameTime } from './history.ts'
 import { findRemainder, type LatestBackup } from './latest.ts'
@@ -70,14 +71,26 @@ const awaitUnlisted = async (store: BackupStoreReader, latest: LatestBackup, clo
 
 const nameArchives = (archives: readonly UnlistedArchive[]): string => joinTruncatedBy(archives, ({ name }) => name, 3)
 
+/** The options of a restore that loads records. For any other command, the argument of the advised restore. */
+export type CurrentRestore = RestoreOptions | string
+
+/** Advises the restore of a chain with a gap. A restore refuses the topics that `current` loads, so they get a prefix. */
+export const adviseRemainder = (name: string, current: CurrentRestore, store: string): Message => {
+  if (typeof current === 'string')
+    return advise`to restore the rest instead, into empty or missing topics: ${formatGapRestore(name, current, store)}`
+  const rest = { ...current, name, store, allowGaps: true as const, topicPrefix: `rest.${current.topicPrefix ?? ''}` }
+  const command = formatRestoreOfTopics(rest, 'all', rest.topics, ...formatRestoreFlag(rest, 'excludeTopics'))
+  return advise`to restore the rest beside these topics (empty or missing topics need no prefix): ${command}`
+}
+
 /**
  * `damage` makes a restore or a verification of `latest` incomplete. `notes` has the backups that are still running or
- * were interrupted. `what` is the argument for the advised restore. Throws the store's errors.
+ * were interrupted. Throws the store's errors.
  */
 export const describePassedOver = async (
   { store, clock }: { readonly store: BackupStoreReader; readonly clock: Clock },
   latest: LatestBackup,
-  what: string,
+  current: CurrentRestore,
   signal: AbortSignal,
 ): Promise<Record<'damage' | 'notes', readonly NotRestoredItem[]>> => {
   const { backup, passedOver, listing, reachesTime } = latest
@@ -95,9 +108,7 @@ export const describePassedOver = async (
         compact([
           `kdr takes ${backup.name}, because it cannot read ${plural(passedOver.length, 'later backup')}`,
           `${newest.name}: ${newest.why}`,
-          rest &&
-            advise`${rest.lacks}; to restore the rest instead, into empty or missing topics:
-            ${formatGapRestore(rest.name, what, store.location)}`,
+          rest && advise`${rest.lacks}; ${adviseRemainder(rest.name, current, store.location)}`,
         ]),
         '; ',
       ),

@@ -2,6 +2,7 @@
 // that moment, and the backups that have metadata which these lack. None is newer than the restored backup.
 import { compact, omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, onCode } from '../../errors.ts'
+import { advise } from '../../model/advice.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { createLenderTest, listMetadataLacks } from '../moment/borrow.ts'
@@ -16,6 +17,8 @@ import type { RestoreOptions, RestoreSources } from '../restore/options.ts'
 import { createTopicMatcher, listTopicsLeftOutOfBackup } from '../topic-selection.ts'
 import { DEFECT_CODES } from './candidates.ts'
 import { listClusterHistory } from './history.ts'
+import { findRemainder } from './latest.ts'
+import { adviseRemainder, type CurrentRestore } from './passed-over.ts'
 import { tryReadManifest } from './truncations.ts'
 
 /** The most incomplete backups in which kdr looks for missing metadata, before it takes the last complete one. */
@@ -59,7 +62,10 @@ const createCoverSearch = async ({ store, named, signal }: SourceSearch, options
   }
 }
 
-/** Finds the last backups of the chain that was active at `time`, and of the chain that continues it. */
+/**
+ * Finds the last backups of the chain that was active at `time`, and of the chain that continues it. `cutOff` has the
+ * backups of the active chain that the moment needs and kdr cannot use, newest first.
+ */
 const findChainsAround = async (search: SourceSearch, options: RestoreOptions, time: Instant) => {
   const { store, keyring, named, history, links, signal } = search
   const findCovering = await createCoverSearch(search, options)
@@ -101,7 +107,11 @@ const findChainsAround = async (search: SourceSearch, options: RestoreOptions, t
   const older = active === undefined ? '' : `; ${active.name} is older, and may have erased records`
   const unusable =
     defect ?? (isPruned ? `the store no longer has the chain before ${following.name}${older}` : undefined)
-  return active === undefined || unusable !== undefined ? { active: next, unusable } : { active, next }
+  const cutOff = history
+    .filter(({ chain }) => !isPruned && chain.id === active?.chain.id && chain.sequence >= active.chain.sequence)
+    .filter(({ name }) => !links.isUsable(name))
+    .reverse()
+  return active === undefined || unusable !== undefined ? { active: next, unusable, cutOff } : { active, next, cutOff }
 }
 
 /** Finds the backups of other chains that have the metadata which `backup` lacks. */
@@ -127,12 +137,16 @@ const findLenders = async (search: SourceSearch, backup: BackupManifest): Promis
   return lenders
 }
 
-/** Returns the options with their field `sources`. Throws the store's errors. */
+/**
+ * Returns the options with their field `sources`. If --to-time lies after a gap of an earlier chain, `earlierTopics`
+ * names that gap. Throws the store's errors.
+ */
 export const withSources = async (
   opened: OpenedStore,
   options: RestoreOptions,
   now: Instant,
   signal: AbortSignal,
+  current: CurrentRestore = options,
 ): Promise<RestoreOptions> => {
   const { name, toTime } = options
   const listing = await scanBackupStore(opened.store, signal)
@@ -159,5 +173,12 @@ export const withSources = async (
     lenders: all.filter((one) => lenders.has(one)).map((one) => one.name),
     chosenAt: now,
   }
-  return { ...options, sources }
+  const rest = around?.cutOff && (await findRemainder(opened.store, listing, around.cutOff, signal))
+  if (rest === undefined || options.what === 'metadata') return { ...options, sources }
+  const gap = {
+    what: `any records that only the chain of ${rest.name} has`,
+    why: advise`the chain of ${rest.name} lacks an archive, and kdr reads past that gap only if you name this backup;
+      ${rest.lacks}; ${adviseRemainder(rest.name, current, opened.store.location)}`,
+  }
+  return { ...options, sources, earlierTopics: [...(options.earlierTopics ?? []), gap] }
 }

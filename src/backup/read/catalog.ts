@@ -279,7 +279,7 @@ const describeNoUsableBackup = ({ backups, damaged }: BackupListing): string => 
 export const noUsableBackupError = (
   location: string,
   listing: BackupListing,
-  rest?: { lacks: string; hint: Message },
+  rest?: { lacks: string; hint?: Message },
 ) =>
   noSuchBackupError(
     compact([`${location} has no usable backup: ${describeNoUsableBackup(listing)}`, rest?.lacks]).join('; '),

@@ -76,6 +76,8 @@ export interface RestoreOptions {
    * must not mention them.
    */
   readonly isTopicRecovery?: boolean
+  /** Set while the restore of retention opens its backup, so that advice repeats that command. */
+  readonly isRetentionOnly?: true
   /** The rates of earlier loads from this store, newest first. Without this field, the plan has no forecast. */
   readonly measuredLoads?: readonly MeasuredLoad[]
   /** The number of workers that load the records together. The default is one. */
@@ -139,7 +141,7 @@ export interface RestorePodOptions {
 
 /** The options that no flag sets: kdr reads them from the store, or they depend on who runs the restore. */
 type StoreOption = 'store' | 'sources' | 'earlier' | 'earlierTopics' | 'otherBackups' | 'measuredLoads'
-type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery'
+type CallerOption = 'what' | 'ignoresSchemas' | 'isTopicRecovery' | 'isRetentionOnly'
 
 // Every other option needs a row in the table of flags.
 RESTORE_OPTIONS satisfies Record<

@@ -28,7 +28,7 @@ type ChainOpener = (name: string, chosen: ArchiveReferences, allowGaps?: boolean
 /** Opens the chain of the restored backup. If it lacks an archive, the error says how to restore the rest. */
 const openNamedChain = async (
   open: ChainOpener,
-  { name, what, store, toTime, allowGaps }: RestoreOptions,
+  { name, what, store, toTime, allowGaps, isRetentionOnly }: RestoreOptions,
   chosen: ArchiveReferences,
   signal: AbortSignal,
 ): Promise<RestoreChain> => {
@@ -36,10 +36,11 @@ const openNamedChain = async (
     const isMissing = hasCode(error, 'chain-broken', 'archive-corrupt')
     const rest = isMissing ? await open(name, [], true).catch(onKdrError(signal, () => null)) : null
     if (!rest?.gaps?.length) throw error
+    const command = formatGapRestore(name, isRetentionOnly ? 'retention' : what, store)
     throw new KdrError(advise`${error.text}; ${describeGaps(selectGaps(rest, toTime))}`, {
       code: error.code,
       exit: error.exit,
-      hint: advise`put the missing files back, or restore the rest: ${formatGapRestore(name, what, store)}`,
+      hint: advise`put the missing files back, or restore the rest: ${command}`,
       cause: error,
     })
   }

@@ -31,7 +31,7 @@ export const resolveBackupToRead = async (
           identifyCluster(world, (name) => kdr('backup', command, name), signal),
         ).catch(onKdrError(signal, () => null))
       : null
-  const latest = await chooseLatest(store, { identify }, signal)
+  const latest = await chooseLatest(store, { identify, what: 'all' }, signal)
   const { clock } = await openLocalState(invocation.env)
   const { damage, notes } = await describePassedOver({ store, clock }, latest, 'all', signal)
   for (const { why } of [...describeOtherClusters(latest), ...damage, ...notes, ...describeBackupAfterReset(latest)])

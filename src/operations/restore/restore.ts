@@ -39,7 +39,7 @@ const resolveExistingBackup = async (store: BackupStoreReader, given: string, si
  * the same backup. The other shards keep `latest`, and load whichever backup the coordinator restores.
  */
 export const chooseRestoreOptions = async (
-  { backup, choices, retentionOnly }: RestoreRequest,
+  { backup, choices, retentionOnly, dryRun }: RestoreRequest,
   ports: OperationPorts,
   isCoordinator: boolean,
 ): Promise<RestoreOptions> => {
@@ -64,11 +64,12 @@ export const chooseRestoreOptions = async (
     if (!isCoordinator) return { ...stored, name }
 
     const [keyring, { clock }] = [await chosen.loadKeyring(), ports.localState]
-    const options = await withSources({ store, keyring }, { ...stored, name }, clock.now(), signal)
+    const current = dryRun || what === 'metadata' || what === 'retention' ? what : { ...stored, name }
+    const options = await withSources({ store, keyring }, { ...stored, name }, clock.now(), signal, current)
     if (latest === null) return options
-    const newer = await describePassedOver({ store, clock }, latest, what, signal)
+    const newer = await describePassedOver({ store, clock }, latest, current, signal)
     const omitted = {
-      ...(newer.damage.length > 0 && { earlierTopics: newer.damage }),
+      ...(newer.damage.length > 0 && { earlierTopics: [...(options.earlierTopics ?? []), ...newer.damage] }),
       ...(newer.notes.length > 0 && { otherBackups: newer.notes }),
     }
     return withOmissions({ store, keyring }, latest, { ...options, ...omitted }, signal)

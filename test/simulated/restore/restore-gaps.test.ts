@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'no
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../src/adapters/directory/open-directory.ts'
+import { findClusterBackup } from '../../../src/backup/choose/latest.ts'
 import { getFirstSequence } from '../../../src/backup/read/links.ts'
 import { listNotedLosses } from '../../../src/backup/resets/noted-losses.ts'
 import { readAllNotes } from '../../../src/backup/resets/notes.ts'
@@ -116,7 +117,7 @@ describe('the commands on a chain that lacks an archive', () => {
   const GRANTS = '--non-interactive --allow restart,change,stop,delete,lose-data --confirm prod --accept-loss all'
 
   /** Makes three backups, each with 10 records, and loses the cluster. */
-  const openStory = async () => {
+  const openStory = async (hasNewerChain = false) => {
     const { kdr, deploy, store } = openCommandLine()
     const source = deploy({ topics: SOURCE_TOPICS })
     const names: string[] = []
@@ -124,10 +125,17 @@ describe('the commands on a chain that lacks an archive', () => {
       await produceSampleRecords(source as unknown as Simulation, 'orders', 0, at, 10, 5)
       names.push(JSON.parse((await kdr('backup create --incremental --output json')).out).name)
     }
+    const moment = new Date(source.ports.clock.now() + 1000).toISOString()
+    if (hasNewerChain) {
+      await source.ports.clock.sleep(60_000)
+      await kdr('backup create --incremental')
+      await source.ports.clock.sleep(60_000)
+      await kdr('backup create --full')
+    }
     const remove = (prefix = '') => {
       for (const file of readdirSync(store)) if (file.startsWith(prefix)) rmSync(join(store, file))
     }
-    return { kdr, store, names, remove, target: deploy({ seed: 2, topics: [] }) }
+    return { kdr, store, names, moment, remove, target: deploy({ seed: 2, topics: [] }) }
   }
 
   it('refuse a named backup, let latest fall back, and print the restore of the rest', async () => {
@@ -147,6 +155,39 @@ describe('the commands on a chain that lacks an archive', () => {
     const rest = await kdr(`backup restore ${names[2]} all --allow-gaps --topic-prefix r. ${GRANTS}`)
     expect(rest.code, rest.text).toBe(20)
     expect(await readRecords(target, 'r.orders')).toHaveLength(20)
+  })
+
+  const findAdvisedRestore = (text: string) =>
+    text.match(/backup restore \S+ \w+ (?:(?!kdr ).)*?--store [\w/.-]+/g)?.at(-1)
+
+  it('print a restore of the rest that works after latest has loaded the topic', async () => {
+    const { kdr, names, remove, target } = await openStory()
+    remove(names[1])
+    const advised = findAdvisedRestore((await kdr(`backup restore latest all --topic orders ${GRANTS}`)).text)
+    expect(advised).toContain('--topic orders')
+    expect(await kdr(`${advised} ${GRANTS}`)).toMatchObject({ code: 20 })
+    expect(await readRecords(target)).toHaveLength(10)
+    expect(await readRecords(target, 'rest.orders')).toHaveLength(20)
+  })
+
+  it.each([0, 1])('name the missing archive %i of an earlier chain that --to-time needs', async (missing) => {
+    const { kdr, names, moment, remove, target } = await openStory(true)
+    remove(names[missing])
+    const { code, text } = await kdr(`backup restore latest all --to-time ${moment} ${GRANTS}`)
+    expect([code, text]).toEqual([20, expect.stringContaining('lack the records of orders')])
+    expect(findAdvisedRestore(text)).toContain('--to-time')
+    expect(await kdr(`${findAdvisedRestore(text)} ${GRANTS}`)).toMatchObject({ code: 20 })
+    expect(await readRecords(target, 'rest.orders')).toHaveLength(20)
+  })
+
+  it('advise no wider restore than the operator has asked for', async () => {
+    const { kdr, store, names, remove } = await openStory()
+    remove(names[0])
+    const { text } = await kdr(`backup restore ${names[2]} retention --topic orders --dry-run`)
+    expect(text).toMatch(/rest: kdr backup restore \S+ retention (?=.*--allow-gaps).*--topic orders --dry-run/)
+    const error = await findClusterBackup(openDirectoryStore({ path: store }), 'latest', null, NO_ABORT).catch((e) => e)
+    expect(error.message).toContain('lack the records of orders')
+    expect(String(error.hint)).toContain('kdr backup list')
   })
 
   it('rebuild a cluster without the full backup, and release nothing to the prune', async () => {

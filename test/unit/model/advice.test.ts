@@ -66,6 +66,8 @@ it('text that merely looks like a kdr command in an advice message is never offe
 
 it('never offers a command with approval flags such as --allow as the command to run next', () => {
   expect(toAdviceRecord(kdr('recover', '--allow', 'delete')).command).toBeNull()
+  expect(toAdviceRecord(kdr('recover', '--force=min-isr')).command).toBeNull()
+  expect(toAdviceRecord(kdr('backup', 'restore', 'latest', 'retention', '--allow-gaps')).command).not.toBeNull()
 })
 
 it('distinguishes advice that only refers to kdr diagnose or kdr doctor from other advice', () => {

@@ -188,9 +188,13 @@ const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
 }
 
 /** Returns the name of the scenario if its dry run has ended early on a healthy cluster, and otherwise null. */
-const findAbsentFailure = async ({ deps, memory: { last }, isOver }: RehearsalState): Promise<string | null> => {
+const findAbsentFailure = async (rehearsal: RehearsalState): Promise<string | null> => {
+  const { deps, isOver, halt, settled } = rehearsal
+  const { last } = rehearsal.memory
   const { id, isOwnRecovery } = deps.scenario
   if (!deps.isDryRun || !isOver || deps.assumesFailure || isOwnRecovery === undefined) return null
+  // A refusal after the first task has another reason, such as an unfinished restore, and keeps its own advice.
+  if (settled.size > 0 && halt?.verdict.cause !== 'nothing-to-recover') return null
   if (last === null || deps.interrupt.signal.aborted || deps.diagnose(last).verdict !== 'healthy') return null
   const now = await deps.observe(DIAGNOSIS_ASPECTS, null, deps.interrupt.signal)
   const { incidents, storedData } = await (deps.diagnoseWithStore ?? deps.diagnose)(now)

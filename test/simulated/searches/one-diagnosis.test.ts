@@ -45,6 +45,15 @@ describe('the command line', () => {
     expect((await run(5, 'recover multi-broker --dry-run')).text).toContain('nothing is broken')
   })
 
+  it('advises --assume-failure after a named dry run on a healthy cluster', async () => {
+    const { backUp, run } = await stage()
+    await backUp()
+    for (const name of ['single-broker', 'multi-broker', 'quorum', 'complete-loss'])
+      expect((await run(5, `recover ${name} --dry-run`)).text).toContain(
+        `Next: kdr recover ${name} --dry-run --assume-failure`,
+      )
+  })
+
   it('does not pass the health of a cluster that has lost its data', async () => {
     const { backUp, deploy, run, readHealth } = await stage()
     await backUp()

@@ -1,5 +1,5 @@
 // The pause of kdr protect after a reset or a new cluster id. The note of a finished restore ends it, and so does a
-// reset that is accepted or no longer open.
+// reset that is accepted. A reset that is no longer open ends it too, unless the logs were emptied.
 //
 // Without such a note, the cluster must have the records and groups of its last backup again. That covers restores by
 // an older kdr, from a copy of the store, or of one topic after another.
@@ -60,6 +60,8 @@ export class LossPause {
   readonly #seenLoading = new Set<string | null | undefined>()
   /** Since when all topics have their records again, or null if they do not. */
   #loadedAt: Instant | null = null
+  /** Stays set when clients write to the emptied logs. A recovery that has counted this loss may restore next. */
+  #wasEmptied = false
 
   constructor(backup: BackupManifest, chain: readonly ArchiveManifest[], before: ClusterExtent, loss: string) {
     this.backup = backup
@@ -94,10 +96,14 @@ export class LossPause {
     )
   }
 
-  /** Whether the users' topics have their old ids, but no record. A recovery that has counted this may restore next. */
+  /** Whether most topics with records have their old ids, but less than half of their old length. */
   #isEmptied({ topics }: ClusterExtent): boolean {
-    const kept = [...topics].filter(([name, { id }]) => isUserTopic(name) && id === this.#before.topics.get(name)?.id)
-    return kept.length > 0 && kept.every(([, { end }]) => !end)
+    const filled = [...this.#before.topics].filter(([name, { end }]) => isUserTopic(name) && end !== 0)
+    const emptied = filled.filter(([name, { id, end }]) => {
+      const topic = topics.get(name)
+      return topic?.id === id && topic.end !== null && topic.end < (end ?? 0) / 2
+    })
+    return emptied.length > filled.length / 2
   }
 
   /** Returns why the pause goes on, or null if it is over. */
@@ -113,7 +119,8 @@ export class LossPause {
     for (const topic of loading) if (getId(topic)) this.#seenLoading.add(getId(topic))
 
     const note = selectRestoreNotes(notes, toClusterIds(cluster)).find((each) => this.#matches(each, cluster))
-    const awaitsRestore = note !== undefined || loading.size > 0 || this.#isEmptied(cluster)
+    this.#wasEmptied ||= this.#isEmptied(cluster)
+    const awaitsRestore = note !== undefined || loading.size > 0 || this.#wasEmptied
     if (showsNoReset && !awaitsRestore && cluster.clusterId === this.#before.clusterId) return null
 
     const pending = note && new Set(note.restore.pending)

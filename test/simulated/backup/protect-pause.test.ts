@@ -38,16 +38,27 @@ it('goes on after lost tails, and repeats a failed comparison with the backup be
   expect([await round(minutes(1)), status.lostRecords]).toEqual([null, 0])
 })
 
-it('pauses for a reset, until a complete comparison finds it settled', async () => {
+it('pauses for a reset of regrown logs, until a complete comparison finds it settled', async () => {
   const { simulation, noteLosses, round } = await stage()
   truncate(simulation, ['orders'], 10)
   truncate(simulation, ['people'], 9)
+  await produceSampleRecords(simulation, 'orders', 0, 100, 60, 10)
   for (const found of [null, { ...NO_LOSS, reset: 'records are gone' }, null, { ...NO_LOSS, isComplete: false }]) {
     noteLosses.mockResolvedValue(found)
     expect(await round(minutes(1))).toMatch(/^paused.*2 of 2 topics with records have shrunk/)
   }
   noteLosses.mockResolvedValue(NO_LOSS)
   expect(await round(minutes(1))).toBeNull()
+})
+
+it('stays paused if clients write to emptied logs whose loss a recovery has counted', async () => {
+  const { simulation, noteLosses, round } = await stage()
+  noteLosses.mockResolvedValue(NO_LOSS)
+  truncate(simulation, ['orders', 'people'], 0)
+  for (const count of [1, 60]) {
+    await produceSampleRecords(simulation, 'orders', 0, 100, count, 1)
+    expect(await round(minutes(1))).toMatch(/^paused/)
+  }
 })
 
 it.each(['has a new id', 'is still empty'])('pauses without an open reset if the cluster %s', async (how) => {

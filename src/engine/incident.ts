@@ -232,22 +232,14 @@ interface RecoveryPeriod {
   readonly begunBefore: Instant
 }
 
-/** Sums up by topic the records that these recoveries have found missing from the cluster's logs. */
-export const countLostByTopic = (runs: RunStore, name: string, period: RecoveryPeriod): ReadonlyMap<string, number> => {
+/** Counts by partition the records that these recoveries have found missing from the cluster's logs. */
+export const countLostByPartition = (runs: RunStore, name: string, period: RecoveryPeriod) => {
   const later = readRecoveries(runs, ({ cluster }) => cluster === name).filter((run) => {
     const began = parseInstant(run.lines[0]?.at ?? '')
     return getLastActivity(run) > period.since && began > period.begunAfter && began < period.begunBefore
   })
   const findings = later.flatMap((run) => new LossLedger([run]).findings)
-  const lost = mergeLostRecords(
-    findings.flatMap(({ witness, partitions }) => (witness === 'backup' ? [] : [partitions])),
-  )
-  const topics = new Map<string, number>()
-  for (const [partition, records] of Object.entries(lost)) {
-    const topic = partition.slice(0, partition.lastIndexOf('-'))
-    topics.set(topic, (topics.get(topic) ?? 0) + records)
-  }
-  return topics
+  return mergeLostRecords(findings.flatMap(({ witness, partitions }) => (witness === 'backup' ? [] : [partitions])))
 }
 
 /** Whether these runs have found a loss, have left something unrestored, or have set out to rebuild the cluster. */

@@ -1,7 +1,8 @@
 // Asks a running cluster about its records: whether it has any, and whether those of a backup are back.
 
-import { groupBy, inChunks } from '../../collections.ts'
+import { groupBy, inChunks, sumBy } from '../../collections.ts'
 import { type Known, known } from '../../model/known.ts'
+import type { LostRecords } from '../../model/loss.ts'
 import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
 import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
 import type { ArchiveManifest, PartitionBackup } from '../format/manifest.ts'
@@ -33,6 +34,14 @@ export const readHasUserRecords = async (
 
 export const PARTITIONS_PER_TOPIC = 3
 const PARALLEL_TOPICS = 16
+
+/** Whether these counts cover the loss on its own partitions. A note names only the few that have lost most. */
+export const isLossCounted = ({ name, lost, partitions }: ShrunkenTopic, counted: LostRecords): boolean => {
+  const named = partitions.map((partition) => formatPartition({ topic: name, partition }))
+  const namesAll = named.length > 0 && named.length < PARTITIONS_PER_TOPIC
+  const logs = namesAll ? named : Object.keys(counted).filter((log) => log.slice(0, log.lastIndexOf('-')) === name)
+  return named.every((log) => (counted[log] ?? 0) > 0) && lost <= sumBy(logs, (log) => counted[log] ?? 0)
+}
 
 /** Maps each topic to its partitions with records: the last row that has any, with the records of the whole chain. */
 const mapNewestRows = (chain: readonly ArchiveManifest[], topics: ReadonlySet<string>) => {

@@ -9,11 +9,11 @@ import { findTruncations, type Truncation, type TruncationSearch } from '../../b
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
-import { hasBackedUpRecords } from '../../backup/resets/records.ts'
+import { hasBackedUpRecords, isLossCounted } from '../../backup/resets/records.ts'
 import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { sumBy, unique } from '../../collections.ts'
-import { countLostByTopic } from '../../engine/incident.ts'
+import { countLostByPartition } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
 import type { ClusterReset, SmallLoss } from '../../judgement/store-evidence.ts'
@@ -210,8 +210,8 @@ const findClosingReason = async (
   if (isDisplaced) return 'explained'
   const isExplained = (runs: RunStore): boolean => {
     if (hasRestoringRun(runs, context, note, pair, note.at)) return true
-    const counted = countLostByTopic(runs, world.name, findRecoveryPeriod(note, notes))
-    return lacking.every(({ name, lost }) => lost <= (counted.get(name) ?? 0))
+    const counted = countLostByPartition(runs, world.name, findRecoveryPeriod(note, notes))
+    return lacking.every((topic) => isLossCounted(topic, counted))
   }
   if (isExplained((await context.ports.openLocalState()).store)) return 'explained'
   return isExplained((await context.ports.readRuns()).store) ? 'explained' : null

@@ -1,6 +1,6 @@
 // Finds the backups that have records which their cluster has lost. A later backup of the same topic is no copy of
 // those records, so the prune keeps their chains until a restore or the operator's word.
-import { groupBy, joinTruncated } from '../../collections.ts'
+import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
@@ -9,7 +9,7 @@ import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
 import { isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
-import { isUserTopic } from '../resets/states.ts'
+import { isUserTopic, selectStateBackups } from '../resets/states.ts'
 
 /** A backup whose chain stays because of a loss. */
 export interface LossHold {
@@ -40,16 +40,31 @@ const holdUnrestoredTopics = ({ note, backup }: NotedLoss, notes: readonly Reset
   return { backup: backup.name, why, isOpenReset: false, topics: note.lacking ? null : [], deferred }
 }
 
-const holdNewerBackup = (
+/** Lists the backups that a restore has left behind. If its search has failed, every newer backup may be one. */
+const listNewerBackups = (note: ResetNote, backups: readonly BackupManifest[]) =>
+  note.restore?.unsearched
+    ? selectStateBackups(backups)
+        .filter(({ cluster_id }) => cluster_id === note.formerClusterId)
+        .map(({ name, date }) => ({ backup: name, at: parseInstant(date) }))
+        .filter(({ at }) => at > getRestoredUntil(note) && at <= note.lastSeenAt)
+    : compact([note.restore?.newer])
+
+const holdNewerBackups = (
   note: ResetNote,
   notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
-): LossHold | [] => {
-  const newer = note.restore?.newer
-  if (newer === undefined || listLaterRestores(note, notes).some((later) => getRestoredUntil(later) >= newer.at))
-    return []
-  const backup = linkBackups({ backups, damaged: [] }).findStandIn(newer.backup)?.name ?? newer.backup
-  return { backup, why: 'it has newer records than a restore has brought back', isOpenReset: false, topics: null }
+): readonly LossHold[] => {
+  const restoredUntil = Math.max(...listLaterRestores(note, notes).map(getRestoredUntil))
+  const newer = listNewerBackups(note, backups).filter(({ at }) => at > restoredUntil)
+  if (newer.length === 0) return []
+  const { findStandIn } = linkBackups({ backups, damaged: [] })
+  const why = `it ${note.restore?.unsearched ? 'may have' : 'has'} newer records than a restore has brought back`
+  return newer.map(({ backup }) => ({
+    backup: findStandIn(backup)?.name ?? backup,
+    why,
+    isOpenReset: false,
+    topics: null,
+  }))
 }
 
 /**
@@ -67,9 +82,10 @@ const findUnnotedHolds = async (
     .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
   const unnoted = (await findTruncatedTopics(store, backups, Number.POSITIVE_INFINITY, signal)).filter(
     ({ topic, last, next }) => {
-      // A restore counts only if it has used the longer log, and has brought it back to its end.
+      // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
       const covers = (note: ResetNote) =>
-        getRestoredUntil(note) >= parseInstant(last.date) && (note.restore?.backedUpAt ?? 0) < parseInstant(next.date)
+        getRestoredUntil(note) >= parseInstant(last.date) &&
+        (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
       return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
     },
   )
@@ -96,7 +112,7 @@ export const findLossHolds = async (
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
     return { backup: loss.backup.name, why, isOpenReset: true, topics: null }
   })
-  holds.push(...notes.filter(hasBackups).flatMap((note) => holdNewerBackup(note, notes, backups)))
+  holds.push(...notes.filter(hasBackups).flatMap((note) => holdNewerBackups(note, notes, backups)))
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
     const ownNotes = notes.filter(({ clusterId }) => clusterId === id)
     holds.push(...(await findUnnotedHolds(store, own, ownNotes, signal)))

@@ -65,6 +65,8 @@ const noteSchema = v.object({
       until: v.optional(v.number()),
       /** The last backup with later records, which the restore has not brought back. */
       newer: v.optional(v.object({ backup: v.string(), at: v.number() })),
+      /** Set if the search for that backup has failed. */
+      unsearched: v.optional(v.literal(true)),
     }),
   ),
   /** The topics that lack records of the backup although the restore has finished. */

@@ -160,11 +160,10 @@ const listFollowUps = (restore: RestoreContext, { obstacle, newer, unsearched }:
       text: `${newer} has later records than kdr has restored, so its chain stays. To give them up, make a full backup, and run`,
       command: kdr('backup', 'prune', '--store', store, '--forget-chain', newer),
     },
-    unsearched !== undefined &&
-      !obstacle && {
-        text: `before the next prune, check whether a newer backup has records that you need. kdr could not (${unsearched})`,
-        command: kdr('backup', 'list', '--store', store),
-      },
+    unsearched !== undefined && {
+      text: `before the next prune, check whether a newer backup has records that you need. kdr could not (${unsearched})`,
+      command: kdr('backup', 'list', '--store', store),
+    },
   ])
 }
 
@@ -214,6 +213,7 @@ export const noteFinishedRestore = (
         unlessAborted(stepSignal, (error) => ({ newer: null, unsearched: errorMessage(error) })),
       )
       if (newer !== null) note.restore.newer = newer
+      if (unsearched !== undefined) note.restore.unsearched = true
       const write = async (store: BackupStore, signal: AbortSignal) => {
         // A resume must not date the note after a later loss.
         const notes = await readRestoreNotes(store, note, signal)

@@ -1,5 +1,5 @@
 // A restore releases to the prune only what it has restored: its topics, up to its backup or moment.
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { days, formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
@@ -46,6 +46,16 @@ it.each(['an older backup', 'a moment'])('holds the records after %s until they 
   expect(await restore(words)).toContain(`--forget-chain ${good}`)
   expect(await staysAfterPrune()).toBe(true)
   expect(await restore(`${good} all`)).not.toContain('--forget-chain')
+  expect(await staysAfterPrune()).toBe(false)
+})
+
+it.each(['', ' --exclude-topic people'])('holds the newer backups if the search for them fails%s', async (flags) => {
+  const { restore, older, good, staysAfterPrune } = await stage()
+  const search = await import('../../../src/backup/resets/newer-backup.ts')
+  vi.spyOn(search, 'findNewerBackup').mockRejectedValueOnce(new Error('timed out'))
+  expect(await restore(`${older} all${flags}`)).toContain('kdr could not (timed out)')
+  expect(await staysAfterPrune()).toBe(true)
+  await restore(`${good} all`)
   expect(await staysAfterPrune()).toBe(false)
 })
 

@@ -8,7 +8,7 @@ import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { formatInstant, hours, type Instant, parseInstant, plural } from '../../units.ts'
+import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { decodeGap } from '../format/stored-reasons.ts'
 import { findReplacedNames } from '../merge/replaced-archives.ts'
@@ -25,6 +25,7 @@ import { findBackupAfterReset } from './after-reset.ts'
 import { listClusterHistory } from './history.ts'
 import { describeBackupAfterReset, describeOtherClusters, type LatestBackup } from './latest.ts'
 import {
+  DISASTER_WINDOW_MS,
   describeTruncation,
   findTruncatedTopics,
   formatRestoreBeside,
@@ -32,11 +33,6 @@ import {
   tryReadManifest,
 } from './truncations.ts'
 
-/**
- * A topic that was lost within this time before the latest backup counts as part of the disaster. The time is longer
- * than the interval between nightly backups.
- */
-const DISASTER_WINDOW_MS = hours(36)
 /** The most recreated topics for which kdr reads records, to see whether they were restored from the old topic. */
 const MAX_RESTORE_CHECKS = 20
 const PARALLEL_CHAINS = 4

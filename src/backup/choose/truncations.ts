@@ -4,7 +4,7 @@
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { type Millis, parseInstant } from '../../units.ts'
+import { hours, type Millis, parseInstant } from '../../units.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupManifest, isGapBackupFault } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { isTruncationRestart } from '../format/stored-reasons.ts'
@@ -14,6 +14,11 @@ import { loadManifestPair } from '../read/read-archive.ts'
 import { findNotedBackup, isReset, judgeNotedLoss } from '../resets/noted-losses.ts'
 import type { ResetNote } from '../resets/notes.ts'
 
+/**
+ * A topic that was lost within this time before the latest backup counts as part of the disaster. The time is longer
+ * than the interval between nightly backups.
+ */
+export const DISASTER_WINDOW_MS = hours(36)
 const MAX_COMPARED_BACKUPS = 500
 
 interface TruncatedTopic {
@@ -71,13 +76,14 @@ const listRestartedPartitions = ({ restarts = [], partitions }: ArchiveManifest)
 
 /**
  * Finds the truncations in the backups of one cluster, newest first. It searches the period `within` before the last
- * backup. Throws the store's errors.
+ * backup, and compares at most `limit` backups. Throws the store's errors.
  */
 export const findTruncatedTopics = async (
   store: BackupStoreReader,
   backups: readonly BackupManifest[],
   within: Millis,
   signal: AbortSignal,
+  limit = MAX_COMPARED_BACKUPS,
 ): Promise<readonly TruncatedTopic[]> => {
   const { parents } = linkBackups({ backups, damaged: [] })
   // A saved copy is the backup that `kdr recover topic` makes of one topic before it deletes that topic. It is not one
@@ -104,7 +110,7 @@ export const findTruncatedTopics = async (
   }
 
   const found = new Map<string, TruncatedTopic>()
-  for (const suspect of suspects.slice(-MAX_COMPARED_BACKUPS).reverse()) {
+  for (const suspect of suspects.slice(-limit).reverse()) {
     const isFull = suspect.backup.type === 'full'
     const last = isFull ? findBackupToCompare(suspect) : parents.get(suspect.backup.name)
     if (last === undefined) continue

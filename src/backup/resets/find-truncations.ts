@@ -5,6 +5,7 @@ import { errorMessage } from '../../errors.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
+import { DISASTER_WINDOW_MS, findTruncatedTopics } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { getOriginal } from '../read/links.ts'
@@ -28,7 +29,7 @@ import {
   measureTruncation,
   openChainUnlessDamaged,
 } from './shrunken-logs.ts'
-import { isFileError, selectStateBackups } from './states.ts'
+import { isFileError, isUserTopic, selectStateBackups } from './states.ts'
 
 export interface TruncationSearch {
   readonly store: BackupStoreReader
@@ -50,13 +51,29 @@ type Baseline = EarlierLogs & { readonly at: Instant }
 /** Each schedule with --topic has a chain of its own. kdr compares this many of them. */
 const MAX_PARTIAL_CHAINS = 8
 
+/** Every diagnosis reads the manifests of this many backups, so the number must stay small. */
+const MAX_SEARCHED_BACKUPS = 3
+
+/**
+ * Finds the backups before the recent truncations that kdr has failed to note. After a later loss of the same topic,
+ * the leaders no longer show the earlier one by itself.
+ */
+const findUnnotedBackups = async (
+  { store, notes, clusterId, signal }: TruncationSearch,
+  own: readonly BackupManifest[],
+) => {
+  const found = await findTruncatedTopics(store, own, DISASTER_WINDOW_MS, signal, MAX_SEARCHED_BACKUPS)
+  return found.flatMap(({ topic, last }) => {
+    const isNoted = notes
+      .filter((note) => note.clusterId === clusterId && note.lastSeenAt >= parseInstant(last.date))
+      .some(({ kind, truncation }) => kind === 'accepted' || truncation?.topics.some(({ name }) => name === topic))
+    return isUserTopic(topic) && !isNoted ? last : []
+  })
+}
+
 /** Selects the backups to compare, newest first. An incomplete one may lack the very logs that were lost. */
-const selectComparedBackups = ({
-  backups,
-  clusterId,
-  after,
-  uncompared,
-}: TruncationSearch): readonly BackupManifest[] => {
+const selectComparedBackups = async (search: TruncationSearch): Promise<readonly BackupManifest[]> => {
+  const { backups, clusterId, after, uncompared } = search
   const own = selectStateBackups(backups).filter(({ cluster_id }) => cluster_id === clusterId)
   const select = (among: readonly BackupManifest[]) => {
     const chains = among.some((one) => getGeneration(one) > 0)
@@ -70,6 +87,7 @@ const selectComparedBackups = ({
     ...select(own),
     ...(after === 'backup' ? select(own.slice(0, -1)) : []),
     ...own.filter((one) => getOriginal(one).name === uncompared),
+    ...(await findUnnotedBackups(search, own)),
   ])
   return selected.sort((one, other) => own.indexOf(other) - own.indexOf(one))
 }
@@ -77,7 +95,7 @@ const selectComparedBackups = ({
 /** Lists the baselines. A restore may give new offsets, so for its topics it replaces the backups before it. */
 async function* listBaselines(search: TruncationSearch, unread: string[]): AsyncGenerator<Baseline> {
   const { store, backups, notes, clusterId, table, signal } = search
-  const compared = selectComparedBackups(search)
+  const compared = await selectComparedBackups(search)
   const [restore] = selectRestoreNotes(notes, { clusterId, topics: table.topics })
   const restored = new Set(restore?.topics.map(({ name }) => name))
   for (const backup of compared) {

@@ -191,6 +191,39 @@ describe('one topic has shrunk', () => {
   })
 })
 
+describe('a small loss has no note', () => {
+  const stageUnnoted = async (flags = '') => {
+    const staged = await stageCluster(openCommandLine(), { begins: Date.now() - days(5) })
+    const backup = await staged.backUp()
+    truncate(staged.cluster, ['orders'], 2)
+    await staged.backUp(flags)
+    rmSync(join(staged.store, 'resets'), { recursive: true })
+    return { ...staged, backup }
+  }
+
+  it.each(['', ' --incremental'])('stays visible, and the next kdr backup create%s notes it', async (flags) => {
+    const { run, cluster, backup, backUp } = await stageUnnoted(flags)
+    for (const wait of [days(1), days(3), 0]) {
+      expect((await run(1, 'diagnose --check')).text).toMatch(new RegExp(`Lost: up to 1 .*${backup}`))
+      await cluster.ports.clock.sleep(wait)
+      await backUp(flags)
+    }
+    await run(0, 'assess --accept-reset')
+    await run(0, 'diagnose --check')
+  })
+
+  it('raises no alarm once it is old, but keeps its chain even after a later loss', async () => {
+    const { run, cluster, backup, backUp, prune, isStored } = await stageUnnoted()
+    await cluster.ports.clock.sleep(days(3))
+    await backUp()
+    await run(0, 'diagnose --check')
+    truncate(cluster, ['orders'], 1)
+    await backUp()
+    await prune()
+    expect(isStored(backup)).toBe(true)
+  })
+})
+
 it('raises no alarm for a loss that a recovery has counted, but keeps its chain', async () => {
   const { run, kdr, cluster, backup, backUp, prune, isStored } = await stage()
   for (const broker of [1, 2, 3]) await cluster.faults.inject('kill-broker', { broker }, NO_ABORT)

@@ -4,7 +4,6 @@ import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { PartitionMap } from '../../model/partitions.ts'
-import { getRestoreFlag } from '../../model/restore-flags.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
@@ -234,4 +233,4 @@ export const listGapWarnings = (gaps: readonly ChainGap[] = []): readonly string
       ]
 
 export const formatGapRestore = (name: string, what: string, store: string): Message =>
-  kdr('backup', 'restore', name, what, getRestoreFlag('allowGaps'), '--store', store)
+  kdr('backup', 'restore', name, what, '--allow-gaps', '--store', store)

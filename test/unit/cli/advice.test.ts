@@ -15,7 +15,7 @@ import { listCommands, parseCommand } from '../../helpers/advised-command.ts'
 const SRC = path.join(import.meta.dirname, '..', '..', '..', 'src')
 /** Help and templates are about no cluster. */
 const HELP_FILE_PATTERN =
-  /^(errors|model\/(advice|kdr-command)|config\/(descriptions|templates)|cli\/(tree|flags|command-loader|commands\/(help|completion|recover\/spec)))\.ts$/
+  /^(errors|model\/(advice|kdr-command)|config\/(descriptions|templates)|cli\/(tree|output\/overview|flags|command-loader|commands\/(help|completion|recover\/spec)))\.ts$/
 const HELP_FIELDS = ['help', 'moreHelp', 'examples', 'flags', 'arguments']
 /** Without flags, `kdr protect` is the name of a process. */
 const FREE_COMMAND_PATTERN = new RegExp(

@@ -23,6 +23,7 @@ it('computes the last, median and worst recovery time and loss over the runs tha
     run(1, { scenario: 'zookeeper' }),
   ]
   expect(computeAchievedObjectives(runs, 'single-broker', false)).toEqual({
+    incidentSeconds: { last: 50, median: 60, worst: 70 },
     runs: 5,
     recovered: 4,
     rtoSeconds: { last: 50, median: 60, worst: 70 },
@@ -33,6 +34,7 @@ it('computes the last, median and worst recovery time and loss over the runs tha
 
 it('gives no recovery time or loss if no run has measured them', () => {
   expect(computeAchievedObjectives([run(null, { rpoRecords: null })], 'single-broker', false)).toEqual({
+    incidentSeconds: null,
     runs: 1,
     recovered: 1,
     rtoSeconds: null,

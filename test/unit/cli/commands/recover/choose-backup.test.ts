@@ -28,7 +28,7 @@ const wanted: BackupCriteria = {
   endpoints: ['localhost:9092'],
   answering: null,
   now: NOW,
-  command: (name) => `recover --backup ${name}`,
+  command: (...words) => `recover --backup ${words.join(' ')}`,
 }
 
 const linkTo = ({ name, manifest, chain }: BackupManifest): SampleArchiveOptions['chain'] => ({
@@ -130,7 +130,9 @@ describe('the newest backup', () => {
     const error = await refused(choose(store))
     expect(error.exit).toBe('corrupt')
     expect(error.message).toContain(`it continues ${FIRST}, which is corrupted`)
-    expect(error.hint).toBe(`recover --backup ${FULL}`)
+    expect(error.hint).toBe(
+      `recover --backup ${FULL}; to restore the rest of ${SECOND}: recover --backup ${SECOND} --allow-gaps`,
+    )
     expect(
       formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), { columns: 90 }).slice(
         0,

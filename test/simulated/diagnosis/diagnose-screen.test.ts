@@ -208,6 +208,8 @@ describe('the wording of kdr diagnose', () => {
                are left
       Do not:  restart a registry that still answers: it serves schemas from its
                memory, and may not load them again
+      Clients: __consumer_offsets takes no writes: consumer groups cannot join or
+               commit
       Next:    kdr recover multi-broker --if-needed --cluster simulated"
     `)
   })

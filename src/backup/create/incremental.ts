@@ -15,6 +15,7 @@ import { formatDuration, type Instant, minutes, parseInstant } from '../../units
 import {
   type ArchiveManifest,
   createNextStartFinder,
+  getLastReadDate,
   isGapBackupFault,
   isPostponedGap,
   type OffsetGap,
@@ -22,7 +23,7 @@ import {
   type TopicRestart,
 } from '../format/manifest.ts'
 import { buildPartitionIndex, createPartitionFinder } from '../format/manifest-index.ts'
-import { decodeGap, decodeLastReadDate, POSTPONED_REASON, TRUNCATED_REASON } from '../format/stored-reasons.ts'
+import { decodeGap, POSTPONED_REASON, TRUNCATED_REASON } from '../format/stored-reasons.ts'
 import { maxOffset } from '../offsets.ts'
 import { type CompactionConfig, getTombstoneLife } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
@@ -58,10 +59,6 @@ export interface IncrementalFacts {
 /** Returns whether the cluster still has the records of a gap, so that reading the topic again may get them. */
 export const isRecoverableGap = (gap: OffsetGap, logStart: bigint): boolean =>
   BigInt(gap.to) > logStart && decodeGap(gap) !== 'undecodable' && !isPostponedGap(gap)
-
-/** Returns the date of the last backup that read this partition. */
-const getLastReadDate = (parent: ArchiveManifest, { gaps }: PartitionBackup): string =>
-  gaps.filter(isPostponedGap).map(decodeLastReadDate).at(-1) ?? parent.backup_date
 
 const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string => {
   const cause =
@@ -214,9 +211,11 @@ export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts)
   const isContinued = (topic: string): boolean => planned.has(topic) && !restarts.has(topic)
   const leftOut = parent.topics.find((topic) => !planned.has(topic) && facts.present.has(topic))
   const [firstRestart] = restarts.values()
+  // Only an incremental backup records that a log has regrown. Without that, the prune would delete the lost records.
+  const staysInChain = parent.topics.some(isContinued) || (facts.regrown?.size ?? 0) > 0
   const full =
     leftOut === undefined
-      ? ((parent.topics.some(isContinued) ? null : firstRestart?.why) ?? findLostPosition(parent, facts.plans))
+      ? ((staysInChain ? null : firstRestart?.why) ?? findLostPosition(parent, facts.plans))
       : `${leftOut} is in the last backup, but this one leaves it out`
 
   let parentLacks: IncrementVerdict['parentLacks'] = parent.status === 'complete' ? 'nothing' : 'metadata'

@@ -58,6 +58,10 @@ export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
 export const isPostponedGap = ({ from, to, why }: OffsetGap): boolean =>
   from === to && decodeGap({ why }) === 'unread' && (to === '0' || decodeLastReadDate({ why }) !== undefined)
 
+/** Returns the date of the last backup that read this partition. */
+export const getLastReadDate = (manifest: ArchiveManifest, { gaps }: PartitionBackup): string =>
+  gaps.filter(isPostponedGap).map(decodeLastReadDate).at(-1) ?? manifest.backup_date
+
 export const formatOffsetGap = ({ from, to, why }: OffsetGap): string =>
   from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`
 

@@ -275,9 +275,13 @@ export class BackupRounds {
     // An incremental backup ends the row of full ones. `#beginFull` has already counted a full backup.
     this.#fulls = { count: isFull ? this.#fulls.count : 0, at: this.#setup.ports.clock.now() }
     this.#status.inconsistent = manifest.inconsistent ?? []
-    const [restart] = restarts
+    const truncation = restarts.find(isTruncationRestart)
+    const restart = truncation ?? restarts[0]
     if (restart !== undefined)
-      this.#status.log('info', `${plural(restarts.length, 'topic')} began again in ${name}: ${restart.why}`)
+      this.#status.log(
+        truncation ? 'warning' : 'info',
+        `${plural(restarts.length, 'topic')} began again in ${name}: ${restart.why}`,
+      )
 
     const excluded = joinTruncated(listExcludedTopics(manifest), 20)
     if (excluded !== this.#excluded && (this.#setup.options.excludeTopics ?? []).length > 0)

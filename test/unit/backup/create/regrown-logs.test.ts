@@ -1,6 +1,7 @@
 // A log that was rolled back, and has regrown under the same leader epoch.
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
+import { days } from '../../../../src/units.ts'
 import {
   makeBatch,
   makeCompactedBatch,
@@ -127,4 +128,22 @@ describe('kdr protect', () => {
     await protect.round()
     expect((await restore()).restarts).toEqual(TRUNCATED)
   })
+})
+
+it('keeps the lost records from the prune if the only log has regrown', async () => {
+  const { protect, orders, replaceTail, restore } = openStory()
+  protect.cluster.topics.delete('other')
+  await protect.backUpByHand()
+  const files = [...protect.store.objects.keys()].filter((name) => name.startsWith('full_'))
+  replaceTail(makeBatch(10, 25, NEW))
+  protect.now += 10_000
+  await protect.backUpByHand()
+  expect(await restore()).toEqual({ records: listRecords(Buffer.concat(orders.batches)), restarts: TRUNCATED })
+
+  for (let day = 0; day < 3; day += 1) {
+    protect.now += days(1)
+    await protect.backUpByHand(protect.cluster, 'full')
+  }
+  await protect.prune()
+  expect(files.map((name) => protect.store.objects.has(name))).toEqual([true, true])
 })

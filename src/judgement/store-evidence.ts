@@ -199,7 +199,7 @@ const addDoubt = (diagnosis: Diagnosis, because: string, instead: Message): Diag
 export const addStoreFinding = (diagnosis: Diagnosis, finding: StoreFinding): Diagnosis => {
   if (finding.kind === 'nothing-missing') return diagnosis
   if (finding.kind === 'small-loss') {
-    const hasOtherAdvice = diagnosis.next.length > 0 || diagnosis.instead !== null
+    const hasOtherAdvice = diagnosis.recovery !== null || diagnosis.instead !== null
     return hasOtherAdvice ? diagnosis : { ...diagnosis, instead: adviseOnSmallLoss(finding.loss) }
   }
   if (finding.kind === 'lost-schemas') return { ...diagnosis, storedData: 'missing' }

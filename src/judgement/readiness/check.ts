@@ -100,7 +100,7 @@ export interface StoredBackupDrill {
 
 export interface ReadinessFacts {
   readonly survey: Survey
-  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'recovery' | 'unfinishedRestore'>
+  readonly diagnosis: Pick<Diagnosis, 'verdict' | 'because' | 'recovery' | 'unfinishedRestore' | 'lostRecords'>
   readonly store?: StoreEvidence | null
   readonly commands: PlatformCommands
   /** The platform's settings for each node, such as probes and budgets. Null if the platform has no such settings. */

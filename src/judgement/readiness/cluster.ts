@@ -259,9 +259,16 @@ export const TOPIC_READINESS_CHECKS: readonly ReadinessCheck[] = [
 ]
 
 const checkCurrentHealth = ({ diagnosis, survey }: ReadinessFacts): ReadinessAnswer => {
-  const { verdict, because, recovery, unfinishedRestore } = diagnosis
+  const { verdict, because, recovery, unfinishedRestore, lostRecords } = diagnosis
   // An unfinished restore has a check of its own.
   if (unfinishedRestore !== undefined) return null
+  if (verdict === 'healthy' && lostRecords !== undefined)
+    return failReadiness(
+      advise`lost: ${lostRecords}`,
+      'restore these records, or accept their loss',
+      [kdr('diagnose')],
+      'high',
+    )
   if (verdict === 'healthy')
     return passReadiness(
       hasFacts(survey, 'brokers') ? toEvidence(listServingBrokers(survey).length, 'broker') : null,

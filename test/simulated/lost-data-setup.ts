@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect } from 'vitest'
+import { unknown } from '../../src/model/known.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { parseAcl } from './authorizer.ts'
 import type { useCommandLine } from './command-line.ts'
@@ -78,4 +79,14 @@ export const stageCluster = async (commandLine: CommandLine, options: Parameters
     prune: (flags = '') => run(0, `backup prune --keep-full 1 --allow delete --confirm ${store}${flags}`),
     isStored: (backup: string) => existsSync(join(store, `${backup}.manifest.json`)),
   }
+}
+
+/** Makes the leaders of these topics give no offsets. The result lets them answer again. */
+export const silenceLeaders = ({ ports: { kafka } }: Pick<Cluster, 'ports'>, topics: readonly string[]) => {
+  const { offsets } = kafka
+  kafka.offsets = async (...request) =>
+    (await offsets.apply(kafka, request)).map((row) =>
+      topics.includes(row.topic) ? { ...row, offset: unknown('no leader', 'test') } : row,
+    )
+  return () => Object.assign(kafka, { offsets })
 }

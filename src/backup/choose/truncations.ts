@@ -1,11 +1,19 @@
 // Finds topics whose logs were truncated between two backups, as after a lost disk or an unclean election. The topic
 // keeps its id, and later backups have only the shorter log. So the backup before the truncation is the last copy of
 // those records.
+
+import { groupBy } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { hours, type Millis, parseInstant } from '../../units.ts'
-import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupManifest, isGapBackupFault } from '../format/manifest.ts'
+import { hours, type Instant, type Millis, parseInstant } from '../../units.ts'
+import {
+  ARCHIVE_FORMAT,
+  type ArchiveManifest,
+  type BackupManifest,
+  getLastReadDate,
+  isGapBackupFault,
+} from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { isTruncationRestart } from '../format/stored-reasons.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
@@ -28,7 +36,15 @@ interface TruncatedTopic {
   readonly last: BackupManifest
   /** The first backup with the shorter log. */
   readonly next: BackupManifest
+  /** When a backup last read all logs of the topic. That is before `last` if a log had no leader then. */
+  readonly readAt: Instant
 }
+
+type OpenTruncation = Omit<TruncatedTopic, 'next' | 'readAt'>
+
+/** Whether a note of the kind `truncated` has compared the cluster with a backup of the longer log. */
+export const isNotedAgainst = ({ lastSeenAt }: ResetNote, { readAt, next }: TruncatedTopic): boolean =>
+  lastSeenAt >= readAt && lastSeenAt < parseInstant(next.date)
 
 /** Returns the manifest of a backup, or null if it cannot be read. */
 export const tryReadManifest = (
@@ -72,6 +88,16 @@ export const listShorterPartitions = (before: ArchiveManifest, after: ArchiveMan
 const listRestartedPartitions = ({ restarts = [], partitions }: ArchiveManifest) => {
   const topics = new Set(restarts.filter(isTruncationRestart).map(({ topic }) => topic))
   return partitions.filter(({ topic }) => topics.has(topic))
+}
+
+/** Returns by topic the oldest time at which a backup has last read one of its logs. */
+const mapOldestReads = (manifest: ArchiveManifest): ReadonlyMap<string, Instant> => {
+  const times = new Map<string, Instant>()
+  for (const row of manifest.partitions) {
+    const at = parseInstant(getLastReadDate(manifest, row))
+    times.set(row.topic, Math.min(at, times.get(row.topic) ?? at))
+  }
+  return times
 }
 
 /**
@@ -118,8 +144,12 @@ export const findTruncatedTopics = async (
     if (after === null) continue
     const before = isFull ? await tryReadManifest(store, last, signal) : null
     const rows = before === null ? listRestartedPartitions(after) : listShorterPartitions(before, after)
-    for (const { topic, topicId } of rows)
-      found.set(`${topic} ${last.name}`, { topic, topicId, last, next: suspect.backup })
+    const incomplete = rows.length > 0 && last.status !== 'complete' ? await tryReadManifest(store, last, signal) : null
+    const oldestReads = incomplete && mapOldestReads(incomplete)
+    for (const { topic, topicId } of rows) {
+      const readAt = oldestReads?.get(topic) ?? parseInstant(last.date)
+      found.set(`${topic} ${last.name}`, { topic, topicId, last, next: suspect.backup, readAt })
+    }
   }
   return [...found.values()]
 }
@@ -132,7 +162,7 @@ export const selectOpenTruncations = (
   recent: readonly TruncatedTopic[],
   notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
-): readonly Omit<TruncatedTopic, 'next'>[] => {
+): readonly OpenTruncation[] => {
   const noted = notes.flatMap((note) => {
     const last = note.truncation && findNotedBackup(backups, note)
     if (last === undefined || last === backups.at(-1)) return []
@@ -140,12 +170,14 @@ export const selectOpenTruncations = (
     // after-reset.ts reports an open reset.
     const isOpen = state === 'open' && !isReset(note)
     const isSettled = state === 'accepted' || (state === 'explained' && !isReset(note))
-    return note.truncation?.topics.map(({ name, id }) => ({ topic: name, topicId: id, last, isOpen, isSettled })) ?? []
+    if (!isOpen && !isSettled) return []
+    return note.truncation?.topics.map(({ name, id }) => ({ topic: name, topicId: id, last, note, isOpen })) ?? []
   })
-  const toKey = ({ topic, last }: Omit<TruncatedTopic, 'next'>) => `${topic} ${last.name}`
-  const settled = new Set(noted.filter(({ isSettled }) => isSettled).map(toKey))
-  const open = [...recent.filter((found) => !settled.has(toKey(found))), ...noted.filter(({ isOpen }) => isOpen)]
-  return [...new Map(open.map((found) => [toKey(found), found])).values()]
+  const byTopic = groupBy(noted, ({ topic }) => topic)
+  const isNoted = (found: TruncatedTopic) =>
+    byTopic.get(found.topic)?.some(({ last, note }) => last.name === found.last.name || isNotedAgainst(note, found))
+  const open = [...recent.filter((found) => !isNoted(found)), ...noted.filter(({ isOpen }) => isOpen)]
+  return [...new Map(open.map((found) => [`${found.topic} ${found.last.name}`, found])).values()]
 }
 
 export const describeTruncation = ({ topic, last }: Pick<TruncatedTopic, 'topic' | 'last'>): string =>

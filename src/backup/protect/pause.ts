@@ -89,7 +89,10 @@ export class LossPause {
   /** Whether the operator has accepted this reset, and not only a smaller loss before it. */
   #isAccepted(notes: readonly ResetNote[], cluster: ClusterExtent): boolean {
     const since = parseInstant(this.backup.date)
-    const own = notes.filter(({ clusterId, lastSeenAt }) => clusterId === cluster.clusterId && lastSeenAt >= since)
+    // If logs did not answer for this backup, their loss is noted against an earlier one.
+    const isRecent = ({ lastSeenAt, at, closes, truncation }: ResetNote) =>
+      lastSeenAt >= since || (this.backup.status !== 'complete' && (truncation ? at : (closes?.at ?? 0)) > since)
+    const own = notes.filter((note) => note.clusterId === cluster.clusterId && isRecent(note))
     const smaller = new Set(own.flatMap((note) => (isReset(note) ? [] : note.at)))
     return own.some(
       ({ kind, closes }) => kind === 'accepted' || (closes?.why === 'accepted' && !smaller.has(closes.at)),

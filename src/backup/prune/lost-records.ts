@@ -4,7 +4,7 @@ import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { findTruncatedTopics } from '../choose/truncations.ts'
+import { findTruncatedTopics, isNotedAgainst } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
 import { isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
@@ -80,15 +80,16 @@ const findUnnotedHolds = async (
   const mentions = notes
     .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
     .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
-  const unnoted = (await findTruncatedTopics(store, backups, Number.POSITIVE_INFINITY, signal)).filter(
-    ({ topic, last, next }) => {
-      // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
-      const covers = (note: ResetNote) =>
-        getRestoredUntil(note) >= parseInstant(last.date) &&
-        (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
-      return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
-    },
-  )
+  const unnoted = (await findTruncatedTopics(store, backups, Number.POSITIVE_INFINITY, signal)).filter((found) => {
+    const { topic, last, next } = found
+    // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
+    const covers = (note: ResetNote) =>
+      note.kind === 'truncated'
+        ? isNotedAgainst(note, found)
+        : getRestoredUntil(note) >= parseInstant(last.date) &&
+          (note.restore?.backedUpAt ?? note.lastSeenAt) < parseInstant(next.date)
+    return isUserTopic(topic) && !mentions.some(({ note, topics }) => topics.has(topic) && covers(note))
+  })
   return [...groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
     const topics = found.map(({ topic, topicId }) => ({ topic, id: topicId }))
     const hold = holdLostRecords(name, topics)

@@ -63,11 +63,12 @@ const findUnnotedBackups = async (
   own: readonly BackupManifest[],
 ) => {
   const found = await findTruncatedTopics(store, own, DISASTER_WINDOW_MS, signal, MAX_SEARCHED_BACKUPS)
-  return found.flatMap(({ topic, last }) => {
+  return found.flatMap(({ topic, last, readAt }) => {
     const isNoted = notes
-      .filter((note) => note.clusterId === clusterId && note.lastSeenAt >= parseInstant(last.date))
+      .filter((note) => note.clusterId === clusterId && note.lastSeenAt >= readAt)
       .some(({ kind, truncation }) => kind === 'accepted' || truncation?.topics.some(({ name }) => name === topic))
-    return isUserTopic(topic) && !isNoted ? last : []
+    if (isNoted || !isUserTopic(topic)) return []
+    return compact([last, own.findLast(({ date }) => parseInstant(date) === readAt)])
   })
 }
 

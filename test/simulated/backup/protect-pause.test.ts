@@ -1,11 +1,13 @@
 // Which losses pause kdr protect, with and without a working comparison with the store.
 import { expect, it, vi } from 'vitest'
 import type { ProtectSetup } from '../../../src/backup/protect/status.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
+import { writeResetNote } from '../../../src/backup/resets/notes.ts'
 import { unknown } from '../../../src/model/known.ts'
 import { minutes } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { truncate } from '../lost-data-setup.ts'
+import { silenceLeaders, truncate } from '../lost-data-setup.ts'
 import { recreateTopics, startProtect } from '../protect-setup.ts'
 import { openSourceCluster, produceSampleRecords } from '../restore-setup.ts'
 
@@ -16,12 +18,13 @@ const stage = async () => {
   const simulation = await openSourceCluster()
   await recreateTopics(simulation, { orders: 1 })
   const noteLosses = vi.fn<NonNullable<ProtectSetup['noteLosses']>>().mockResolvedValue(null)
-  const protect = startProtect(simulation, createMemoryStore(), { noteLosses })
+  const store = createMemoryStore()
+  const protect = startProtect(simulation, store, { noteLosses })
   await protect.round()
   await produceSampleRecords(simulation, 'orders', 0, 0, 100, 10)
   await protect.round()
   expect(noteLosses).not.toHaveBeenCalled()
-  return { simulation, noteLosses, ...protect }
+  return { simulation, store, noteLosses, ...protect }
 }
 
 it('goes on after lost tails, and repeats a failed comparison with the backup before them', async () => {
@@ -85,4 +88,21 @@ it('goes on after most topics were deleted or recreated, whose new leaders know 
     rows.map((row) => ({ ...row, endOffset: unknown('the leader knows no such epoch', 'test') })),
   )
   expect(await round()).toBeNull()
+})
+
+it('goes on after an accepted reset that followed a backup without leaders', async () => {
+  const { simulation, store, round } = await stage()
+  const answerAgain = silenceLeaders(simulation, ['orders', 'people'])
+  for (let count = 0; count < 3; count += 1) await round(minutes(1))
+  answerAgain()
+  truncate(simulation, ['orders', 'people'], 0)
+  expect(await round(minutes(1))).toMatch(/^paused/)
+
+  const backups = (await scanBackupStore(store, NO_ABORT)).backups.toSorted((a, b) => a.date.localeCompare(b.date))
+  expect(backups.at(-1)?.status).toBe('incomplete')
+  const { date, cluster_id: clusterId } = backups.findLast(({ status }) => status === 'complete')!
+  const at = simulation.clock.now()
+  const note = { at, by: 'test', lastSeenAt: Date.parse(date), clusterId, formerClusterId: clusterId, topics: [] }
+  await writeResetNote(store, { ...note, kind: 'closed', closes: { at, why: 'accepted' } }, NO_ABORT)
+  expect(await round(minutes(1))).toBeNull()
 })

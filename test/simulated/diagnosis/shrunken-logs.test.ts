@@ -7,7 +7,16 @@ import { known, unknown } from '../../../src/model/known.ts'
 import { days } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { useCommandLine } from '../command-line.ts'
-import { ACL, createTopics, produce, readValues, stageCluster, TOPICS, truncate } from '../lost-data-setup.ts'
+import {
+  ACL,
+  createTopics,
+  produce,
+  readValues,
+  silenceLeaders,
+  stageCluster,
+  TOPICS,
+  truncate,
+} from '../lost-data-setup.ts'
 
 const openCommandLine = useCommandLine()
 const GRANTS = '--allow restart,change,stop,delete,lose-data --confirm prod --accept-loss all'
@@ -84,7 +93,7 @@ describe('every topic has lost its tail', () => {
     `backup restore latest all --topic ${topic} --topic-prefix ${prefix}. --allow change`
 
   it('is no reset, and stays visible for days until it is accepted', async () => {
-    const { run, cluster, backUp, prune, isStored } = await stageCluster(openCommandLine(), {
+    const { run, kdr, cluster, backUp, prune, isStored } = await stageCluster(openCommandLine(), {
       begins: Date.now() - days(5),
     })
     const backup = await backUp()
@@ -100,6 +109,7 @@ describe('every topic has lost its tail', () => {
     expect(text).toMatch(/Lost: up to 3 .*3 lost records.*6 newer records.*--topic-prefix.*--accept-reset/)
     expect(text).not.toContain('recreate')
     expect((await run(0, 'readiness --format prometheus')).out).toContain('kdr_lost_records{cluster="prod"} 3')
+    expect((await kdr('readiness')).text).toContain('lost: up to 3 backed-up records')
     expect((await run(20, restoreLatest('open'))).text).toContain(backup)
     expect(readValues(cluster, 'open.orders')).toEqual([...'abxy'])
     await run(0, restoreLatest('open', 'later'))
@@ -108,6 +118,24 @@ describe('every topic has lost its tail', () => {
 
     await run(0, 'assess --accept-reset')
     for (const command of ['diagnose --check', 'verify system', restoreLatest('accepted')]) await run(0, command)
+    await prune()
+    expect(isStored(backup)).toBe(false)
+  })
+
+  it.each([true, false])('is accepted after a backup that found no leader (noted: %s)', async (isNoted) => {
+    const { run, cluster, backup, backUp, prune, isStored, store } = await stage()
+    const answerAgain = silenceLeaders(cluster, ['orders'])
+    await run(20, 'backup create --incremental')
+    answerAgain()
+    truncate(cluster, ['orders'], 2)
+    await backUp(' --incremental')
+    if (!isNoted) rmSync(join(store, 'resets'), { recursive: true })
+    await run(1, 'diagnose --check')
+    await run(20, restoreLatest('open'))
+
+    await run(0, 'assess --accept-reset')
+    await run(0, restoreLatest('accepted'))
+    await backUp()
     await prune()
     expect(isStored(backup)).toBe(false)
   })

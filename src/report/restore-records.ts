@@ -171,6 +171,7 @@ export const listWholeRestores = (runs: RunStore) =>
     return listTargets<RestoreReport>(lines, RESTORE_REPORT_STEP_ID).map((report) => ({
       cluster: started.cluster,
       finishedAt: parseInstant(finished.at),
+      options,
       report,
     }))
   })

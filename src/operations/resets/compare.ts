@@ -77,25 +77,37 @@ const isFormerCluster = async (context: ResetContext, last: EarlierState): Promi
   return areContainerAddresses({ store, criteria, signal }, endpoints)
 }
 
-/** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
-const hasRestoringRun = (
-  runs: RunStore,
-  { world, present }: ResetContext,
-  { lastSeenAt }: Pick<FoundReset, 'lastSeenAt'>,
-  pair: PairSettings | null,
-  since = 0,
-): boolean => {
-  const isRestored = listWholeRestores(runs).some(({ cluster, finishedAt, report }) => {
+/** Lists the finished restores that have loaded the present topics from a backup of `lastSeenAt` or earlier. */
+const listRestoringRuns = (runs: RunStore, { world, present }: ResetContext, lastSeenAt: Instant) =>
+  listWholeRestores(runs).filter(({ cluster, finishedAt, report }) => {
     const topics = report.partitions.map(({ topic, topicId }) => ({ name: topic, id: topicId }))
     // Without topic ids, only the name and the time tie a run to this cluster.
     const isIdentified = topics.every(({ id }) => id !== null) || (cluster === world.name && finishedAt > lastSeenAt)
     return (
-      isIdentified &&
-      finishedAt > since &&
-      parseInstant(report.backedUpAt) <= lastSeenAt &&
-      sharesTopic({ clusterId: null, topics }, present)
+      isIdentified && parseInstant(report.backedUpAt) <= lastSeenAt && sharesTopic({ clusterId: null, topics }, present)
     )
   })
+
+/** Whether the restores that have ended this reset have left records of its last backup behind. */
+export const isPartlyRestored = async (context: ResetContext, { before, lastSeenAt }: FoundReset): Promise<boolean> => {
+  const restores = listRestoringRuns((await context.ports.readRuns()).store, context, lastSeenAt)
+  const isPartial = ({ report, options }: (typeof restores)[number]) =>
+    Math.min(parseInstant(report.backedUpAt), options.toTime ?? before.takenAt) < before.takenAt ||
+    (options.excludeTopics ?? []).length > 0 ||
+    options.allowGaps === true
+  return restores.length > 0 && restores.every(isPartial)
+}
+
+/** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
+const hasRestoringRun = (
+  runs: RunStore,
+  context: ResetContext,
+  { lastSeenAt }: Pick<FoundReset, 'lastSeenAt'>,
+  pair: PairSettings | null,
+  since = 0,
+): boolean => {
+  const { world } = context
+  const isRestored = listRestoringRuns(runs, context, lastSeenAt).some(({ finishedAt }) => finishedAt > since)
   const isFailback = (run: string): boolean => {
     const { started, finished } = readRunSummary(runs, run)
     return (

@@ -9,13 +9,19 @@ import {
   selectClusterNotes,
   writeResetNote,
 } from '../../backup/resets/notes.ts'
-import { isUserTopic, readBackupState, selectStateBackups, sharesTopic } from '../../backup/resets/states.ts'
+import {
+  isUserTopic,
+  listUserTopics,
+  readBackupState,
+  selectStateBackups,
+  sharesTopic,
+} from '../../backup/resets/states.ts'
 import { compact, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { type Instant, parseInstant, seconds } from '../../units.ts'
-import { compareTopics, type ResetContext, type ResetTarget } from './compare.ts'
+import { compareTopics, isPartlyRestored, type ResetContext, type ResetTarget } from './compare.ts'
 
 type Comparison = Awaited<ReturnType<typeof compareTopics>>
 type NewNote = Omit<ResetNote, 'by'>
@@ -38,12 +44,13 @@ const listTruncationNotes = ({ truncations }: Comparison, occasion: Occasion, at
     return compact([!isNoted && note, why !== null && toClosingNote(note, why, at)])
   })
 
-const listNewIdNotes = (
-  { present, table }: ResetContext,
+const listNewIdNotes = async (
+  context: ResetContext,
   { found, hasNewIds, notes }: Comparison,
   occasion: Occasion,
   at: Instant,
-): readonly NewNote[] => {
+): Promise<readonly NewNote[]> => {
+  const { present, table } = context
   const { clusterId } = present
   const open = notes.filter((note) => note.kind === 'noticed' && judgeNotedLoss(note, notes) === 'open')
   if (!hasNewIds && table.topics.some(({ isLoading }) => isLoading === true)) return []
@@ -59,7 +66,11 @@ const listNewIdNotes = (
   const { lastSeenAt, before } = found
   const topics = present.topics.filter(({ name }) => isUserTopic(name))
   const note = { at, lastSeenAt, formerClusterId: before.clusterId, clusterId, topics }
-  if (!hasNewIds) return [{ kind: 'restored', ...note }]
+  if (!hasNewIds) {
+    // The restore has written no note of its own, for example with credentials that may only read.
+    const isPartial = await isPartlyRestored(context, found)
+    return [{ kind: 'restored', ...note, ...(isPartial && { lacking: [...listUserTopics(before)] }) }]
+  }
   if (occasion === 'acceptance') return [{ kind: 'accepted', ...note }]
   const isNoted = open.some((each) => each.clusterId === clusterId && each.lastSeenAt >= lastSeenAt)
   return isNoted || occasion === 'restore' ? [] : [{ kind: 'noticed', ...note }]
@@ -115,7 +126,7 @@ export const noteLosses = (
       for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
     }
     await write([
-      ...listNewIdNotes(context, comparison, occasion, at),
+      ...(await listNewIdNotes(context, comparison, occasion, at)),
       ...listTruncationNotes(comparison, occasion, at),
     ])
     if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))

@@ -1,4 +1,6 @@
 // A restore releases to the prune only what it has restored: its topics, up to its backup or moment.
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { expect, it, vi } from 'vitest'
 import { days, formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -70,3 +72,17 @@ it.each(['backup restore GOOD data --topic people', 'recover topic people --back
     expect(await staysAfterPrune(command === null ? ' --forget-topic people@former' : '')).toBe(false)
   },
 )
+
+it.each([
+  ['OLDER all', true],
+  ['GOOD all --to-time MOMENT', true],
+  ['GOOD all --exclude-topic people', true],
+  ['GOOD all', false],
+])('judges a restore of %s by its journal if the store lacks its note', async (words, isHeld) => {
+  const { cluster, deploy, restore, older, good, moment, store, staysAfterPrune, run } = await stage()
+  deploy({ seed: 2, begins: cluster.ports.clock.now() + minutes(1) }).state.clusterId = cluster.state.clusterId
+  await restore(words.replace('OLDER', older).replace('GOOD', good).replace('MOMENT', moment))
+  rmSync(join(store, 'resets'), { recursive: true })
+  expect(await staysAfterPrune()).toBe(isHeld)
+  await run(0, 'diagnose --check')
+})

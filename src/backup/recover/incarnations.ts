@@ -73,7 +73,7 @@ export const listUsableBackups = async (store: BackupStoreReader, clusterId: str
     ...clusterBackups.filter((backup) => !usableMoments.has(getOriginal(backup).name)),
     ...listing.damaged.filter(({ name }) => !listed.has(name)).map(({ name }) => ({ name, date: parseNameDate(name) })),
   ]
-  return { backups, unusable: lost.map(({ name, date }) => ({ name, date, why: unusable.get(name) ?? '' })) }
+  return { listing, backups, unusable: lost.map(({ name, date }) => ({ name, date, why: unusable.get(name) ?? '' })) }
 }
 
 /**

@@ -10,10 +10,11 @@
 // backup, the saved copy. An incident is a series of deletions and recreations, each within a day of the one before.
 
 import { compact } from '../../collections.ts'
+import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
-import { findClusterBackup } from '../choose/latest.ts'
+import { findClusterBackup, findRemainder } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { readCutTime } from '../moment/rewind.ts'
@@ -80,7 +81,9 @@ interface TopicSearch {
   readonly now: Instant
 }
 
-type SearchResult = { readonly target: TopicSources } | { readonly blocked: string; readonly hint: Message }
+type SearchResult =
+  | { readonly target: TopicSources; readonly remainder?: string }
+  | { readonly blocked: string; readonly hint: Message }
 
 /** An incarnation that came and went within this time belongs to the same incident as the one before it. */
 const INCIDENT_WINDOW_MS = hours(24)
@@ -101,7 +104,7 @@ interface Candidate {
 /** Lists the usable backups, and returns the search functions that the three cases in the file's header share. */
 const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: AbortSignal) => {
   const { topic, live, now, toTime } = search
-  const { backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
+  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
   const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
   /** The opened backups that have only the settings of the topic. They show that it still existed then. */
   const excluding = new Set<BackupManifest>()
@@ -230,6 +233,7 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     findLastBefore,
     toPart,
     listDamage,
+    findRemainder: () => findRemainder(opened.store, listing, unusable.toReversed(), signal),
   }
 }
 
@@ -432,16 +436,12 @@ const chooseSourcesAtTime = async (
   return { target }
 }
 
-/**
- * Chooses the sources of a recovery, or says why there are none. Throws the errors of the store and of damaged
- * archives, and `no-such-backup` for a named one.
- */
-export const chooseTopicSources = async (
+const searchSources = async (
   opened: OpenedStore,
+  finder: IncarnationFinder,
   search: TopicSearch,
   signal: AbortSignal,
 ): Promise<SearchResult> => {
-  const finder = await openSearch(opened, search, signal)
   const { topic, toTime, backup } = search
   const nothingFound = () => explainNoOldTopic(search, opened.store.location, finder.listDamage(0))
   if (backup !== null)
@@ -459,4 +459,48 @@ export const chooseTopicSources = async (
     search.live === null ? [] : await findTruncatedTopics(opened.store, finder.backups, Infinity, signal)
   const truncated = truncations.find((each) => each.topic === topic && each.topicId === search.live?.id)
   return truncated ? { blocked: describeTruncation(truncated), hint: formatRestoreBeside(truncated) } : nothingFound()
+}
+
+/** A recovery joins no records across a missing archive, so a restore has to load them into another topic. */
+export const adviseOnRemainder = (backup: string, topic: string, store: string) => ({
+  text: `to restore what the store still has of ${backup} into rest.${topic}`,
+  command: kdr(
+    'backup',
+    'restore',
+    backup,
+    'all',
+    '--topic',
+    topic,
+    '--topic-prefix',
+    'rest.',
+    '--allow-gaps',
+    '--store',
+    store,
+  ),
+})
+
+/**
+ * Chooses the sources of a recovery, or says why there are none. Throws the errors of the store and of damaged
+ * archives, and `no-such-backup` for a named one.
+ */
+export const chooseTopicSources = async (
+  opened: OpenedStore,
+  search: TopicSearch,
+  signal: AbortSignal,
+): Promise<SearchResult> => {
+  const finder = await openSearch(opened, search, signal)
+  const addRemainder = async (hint: Message): Promise<Message> => {
+    const rest = await finder.findRemainder()
+    if (rest === undefined) return hint
+    const { text, command } = adviseOnRemainder(rest.name, search.topic, opened.store.location)
+    return advise`${hint}; ${text}: ${command}`
+  }
+  const found = await searchSources(opened, finder, search, signal).catch(async (cause: unknown) => {
+    if (!(cause instanceof KdrError) || cause.code !== 'chain-broken') throw cause
+    const hint = await addRemainder('name an earlier backup with --backup')
+    throw new KdrError(cause.message, { code: cause.code, exit: 'corrupt', hint, cause })
+  })
+  if ('blocked' in found) return { ...found, hint: await addRemainder(found.hint) }
+  const rest = found.target.damage.length > 0 ? await finder.findRemainder() : undefined
+  return rest === undefined ? found : { ...found, remainder: rest.name }
 }

@@ -21,7 +21,12 @@ import {
 } from '../../backup/recover/combined-archive.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
-import { chooseTopicSources, type TopicPart, type TopicSources } from '../../backup/recover/topic-sources.ts'
+import {
+  adviseOnRemainder,
+  chooseTopicSources,
+  type TopicPart,
+  type TopicSources,
+} from '../../backup/recover/topic-sources.ts'
 import {
   findTopicOwner,
   hasOnlyClientExtras,
@@ -116,6 +121,8 @@ export interface TopicIncident {
    * after it. A `backup` of null in one of these stands for the live topic.
    */
   readonly sources: TopicSources
+  /** The newest backup of a broken chain, which only a restore with --allow-gaps can use. */
+  readonly remainder: string | null
   /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
   readonly withheld: readonly string[]
   /** The periods whose records are in no backup. */
@@ -310,6 +317,7 @@ const resolveIncident = async (
       live,
       afterTime,
       sources,
+      remainder: search.remainder ?? null,
       withheld,
       unsaved,
       laterOffsets,
@@ -356,7 +364,9 @@ export const findTopicIncident = (
     why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveIncident(world, options, openStore),
-    migrate: (journalled) => ({ withheld: [], chosenAt: null, ...journalled }),
+    migrate: (journalled) => ({ withheld: [], chosenAt: null, remainder: null, ...journalled }),
+    followUps: ({ topic, remainder }) =>
+      remainder === null ? [] : [adviseOnRemainder(remainder, topic, options.store)],
     preview: ({ topic, sources }, commands) => ({
       sentence: `recover ${topic} from ${listSourceBackups(sources).join(', then ') || 'its saved copy'}`,
       commands: [commands.kafka('kafka-topics', ['--describe', '--topic', topic])],

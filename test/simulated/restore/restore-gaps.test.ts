@@ -135,7 +135,7 @@ describe('the commands on a chain that lacks an archive', () => {
     const remove = (prefix = '') => {
       for (const file of readdirSync(store)) if (file.startsWith(prefix)) rmSync(join(store, file))
     }
-    return { kdr, store, names, moment, remove, target: deploy({ seed: 2, topics: [] }) }
+    return { kdr, store, names, moment, remove, source, target: deploy({ seed: 2, topics: [] }) }
   }
 
   it('refuse a named backup, let latest fall back, and print the restore of the rest', async () => {
@@ -167,6 +167,20 @@ describe('the commands on a chain that lacks an archive', () => {
     expect(advised).toContain('--topic orders')
     expect(await kdr(`${advised} ${GRANTS}`)).toMatchObject({ code: 20 })
     expect(await readRecords(target)).toHaveLength(10)
+    expect(await readRecords(target, 'rest.orders')).toHaveLength(20)
+  })
+
+  it.each([
+    [0, false, 5],
+    [1, false, 20],
+    [1, true, 21],
+  ])('print that restore for a deleted topic without archive %i (--backup: %s)', async (missing, isNamed, exit) => {
+    const { kdr, names, remove, source, target } = await openStory()
+    target.state.clusterId = source.state.clusterId
+    remove(names[missing])
+    const { code, text } = await kdr(`recover topic orders ${isNamed ? `--backup ${names[2]} ` : ''}${GRANTS}`)
+    expect(code, text).toBe(exit)
+    expect(await kdr(`${findAdvisedRestore(text)} ${GRANTS}`)).toMatchObject({ code: 20 })
     expect(await readRecords(target, 'rest.orders')).toHaveLength(20)
   })
 

@@ -141,6 +141,10 @@ export interface IncidentEnd {
 /** kdr looks for the end of an incident in this many later journals. */
 const MAX_LATER_RUNS = 50
 
+/** Whether a recovery of the Schema Registry has found lost schemas. An empty registry can look healthy. */
+const restoresSchemas = ({ lines }: IncidentRun): boolean =>
+  lines.some((line) => line.type === 'choice.made' && line.choose === 'restore' && line.branch !== 'none')
+
 /**
  * Finds what has ended the incident of an unfinished repair, which then needs no resume. Returns null for any other run:
  * a healthy cluster does not show that a restore, a rebuild, an undoing or a team's closing step is done.
@@ -153,10 +157,13 @@ export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: In
 
   // A crashed run still has the lock, and only a recovery can count a loss that was accepted.
   const needsRecovery =
-    !finished || repair.lines.some((line) => line.type === 'step.intent' && line.effect === 'lose-data')
+    !finished ||
+    restoresSchemas(repair) ||
+    repair.lines.some((line) => line.type === 'step.intent' && line.effect === 'lose-data')
   const lastActiveAt = getLastActivity(repair)
   const endsIncident = (other: IncidentRun): boolean =>
     hasEndedIncident(other) &&
+    (restoresSchemas(other) || !restoresSchemas(repair)) &&
     getLastActivity(other) >= lastActiveAt &&
     (other.lines.some((line) => line.type === 'step.settled' && line.proves === 'recovery') ||
       listJoinedRuns(other).includes(repair.run))

@@ -3,7 +3,9 @@ import { expect, it } from 'vitest'
 import { known } from '../../../src/model/known.ts'
 import { formatInstant, minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { registerSampleSchemas } from '../../helpers/sample-schemas.ts'
 import { useCommandLine } from '../command-line.ts'
+import { REGISTRY_URLS } from '../registry-setup.ts'
 import { reportStopTimes } from '../stop-times.ts'
 
 const openCommandLine = useCommandLine()
@@ -110,4 +112,26 @@ it.each([
     expect((await kdr(command)).text, command).not.toMatch(/runs resume|can be resumed|Unfinished/)
   expect((await kdr('runs list')).text).toContain('failed, the incident is over')
   expect((await kdr('runs resume')).text).toContain('there is no unfinished run')
+})
+
+it('keeps an unfinished restore of schemas open until another run has restored them', async () => {
+  const { kdr, deploy } = openCommandLine()
+  const topics = ['__consumer_offsets', '__kdr_orders'].map((name) => ({ name, partitions: 3 }))
+  const { ports, write, faults } = deploy({ registries: 2, topics })
+  Object.assign(ports.platform, { identity: async () => ({ platform: 'process', cluster: 'prod', identity: 'lab' }) })
+  await registerSampleSchemas(write.registry, write.probe, REGISTRY_URLS[0], NO_ABORT)
+  await write.restore.deleteTopics(['__kdr_orders'], NO_ABORT)
+  await kdr('backup create')
+  await faults.inject('lose-schemas', {}, NO_ABORT)
+  const restore = 'recover schema-registry --backup latest --allow restart,change,stop,delete --confirm prod'
+  const { append } = write.kafka
+  Object.assign(write.kafka, { append: () => Promise.reject(new Error('it is broken')) })
+  expect(await kdr(restore)).toMatchObject({ code: 1 })
+  Object.assign(write.kafka, { append })
+
+  await faults.inject('kill-broker', {}, NO_ABORT)
+  expect(await kdr(RECOVER)).toMatchObject({ code: 0 })
+  expect((await kdr('runs list')).text).toContain('can be resumed')
+  expect(await kdr(restore)).toMatchObject({ code: 0 })
+  expect((await kdr('runs list')).text).not.toContain('can be resumed')
 })

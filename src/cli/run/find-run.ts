@@ -51,11 +51,8 @@ export const findUnfinishedRun = async (invocation: Invocation, namedRun: string
   return { past: chooseRun(history.store, invocation, namedRun), history }
 }
 
-/** Returns an invocation for the cluster of the run, and the run's backup store if nothing else selects it. */
-export const selectClusterOfRun = <Options extends Invocation['options']>(
-  invocation: Invocation<Options>,
-  past: RunSummary,
-) => {
+/** Throws if --cluster names another cluster than that of the run. */
+export const requireNamedCluster = (invocation: Pick<Invocation, 'globals'>, past: RunSummary): void => {
   const cluster = past.started?.cluster
   const { cluster: requested = cluster } = invocation.globals
   // A colleague's configuration may have another name for the same cluster.
@@ -65,7 +62,14 @@ export const selectClusterOfRun = <Options extends Invocation['options']>(
       'remove --cluster: the journal has the name of the cluster',
       'other-cluster',
     )
+}
 
+/** Returns an invocation for the cluster of the run, and the run's backup store if nothing else selects it. */
+export const selectClusterOfRun = <Options extends Invocation['options']>(
+  invocation: Invocation<Options>,
+  past: RunSummary,
+) => {
+  requireNamedCluster(invocation, past)
   const runInvocation = withClusterOfSummary(invocation, past)
   if (past.started?.config !== undefined && loadCommandConfig(runInvocation).path === null)
     printWrapped(invocation.terminal, `note: the run began with ${past.started.config}; name your own with --config`)

@@ -83,6 +83,7 @@ it('refuses a run that still works, and only closes one whose cluster was replac
   deploy({ seed: 2 })
   expect((await run(5, 'runs abandon --allow restart,change')).text).toContain('--close-only')
   await run(4, 'runs abandon --close-only')
+  expect((await run(2, `runs abandon ${id} --close-only --allow change --cluster other`)).text).toContain('not other')
   expect((await run(0, 'runs abandon --close-only --allow change')).text).toMatch(/NOT UNDONE.*kafka\d/)
   expect((await run(0, 'runs list')).text).not.toContain('resume')
 })

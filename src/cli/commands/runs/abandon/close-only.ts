@@ -19,6 +19,7 @@ import type { Invocation } from '../../../invocation.ts'
 import { loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, parseGrants } from '../../../run/approval.ts'
 import { createCommandRunId, openCommandJournal } from '../../../run/command-journal.ts'
+import { requireNamedCluster } from '../../../run/find-run.ts'
 import { isProcessRunning } from '../../../wiring/world.ts'
 
 type AbandonInvocation = Invocation<
@@ -67,6 +68,7 @@ export const closeWithoutCluster = async (invocation: AbandonInvocation, ports: 
   const local = ports.localState
   const findStoppedRun = async (named: string | undefined) => {
     const found = await findRunToAbandon(ports, named)
+    requireNamedCluster(invocation, found.past)
     for (const each of [found.past, ...found.attempts.map(({ summary }) => summary)])
       await requireStopped(each, local, found.past.run, takeOver)
     return found

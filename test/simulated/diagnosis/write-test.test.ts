@@ -65,6 +65,9 @@ it('warns of a subject that the registry hides, until a test write has passed', 
   const tested = await run(0, 'recover')
   expect(tested).toMatch(/Note: \S+ does not show pay 1/)
   expect(tested).not.toContain('whether the schema registry follows')
+  // The baseline lists the hidden schema too.
+  await run(0, 'verify --save-baseline')
+  await run(0, 'verify system')
 
   await cluster.write.registry.setMode(REGISTRY_URLS[0], null, 'READONLY', NO_ABORT)
   expect(await run(0, 'recover')).toMatch(/Warning: \S+ does not show pay 1/)

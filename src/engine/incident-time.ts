@@ -54,7 +54,7 @@ const findFirstStop = (lines: Lines, running: readonly string[] | null) => {
   return { at: first?.at ?? null, isExact }
 }
 
-/** These runs have an RTO, but may follow no failure. */
+/** The runbooks that have an RTO, but may follow no failure. */
 const PLANNED_RUNBOOK_IDS: readonly string[] = [
   'verify',
   'restore-backup',

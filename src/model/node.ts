@@ -510,7 +510,7 @@ export interface NodePrecautions {
 // The following code reads the configuration of a node from its file or its environment. It keeps only the settings
 // that kdr's checks need, and none that could be a secret.
 
-/** These only say how to ask the controllers, so the other settings count even if these are unread. */
+/** The settings that say how to ask the controllers. The other settings count even if these are unread. */
 const CONTROLLER_LISTENER_KEYS = ['controller.listener.names', 'listener.security.protocol.map']
 
 export const KAFKA_SETTING_KEYS = [

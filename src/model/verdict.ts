@@ -135,7 +135,7 @@ export interface RunVerdict {
   }
   /** Omitted if the run follows no failure. */
   readonly incidentTime?: IncidentTime
-  /** These decide the exit code. `rto` is about the run's own time. */
+  /** The missed targets decide the exit code. `rto` is about the run's own time. */
   readonly missedTargets: readonly ('rto' | 'rpo')[]
   /** The steps from the team's configuration that were skipped (`leftOut`) or did not run, each with the reason. */
   readonly ownSteps: { readonly leftOut: readonly string[]; readonly notDone: readonly string[] }

@@ -272,7 +272,7 @@ const findLoadEnd = (lines: readonly string[], now: Instant): Instant | undefine
 /** ZooKeeper and the Schema Registry log these lines once they serve. */
 const SERVING_PATTERN =
   /Peer state changed: \w+ - broadcast|Using checkIntervalMs=|Server started, listening for requests/
-/** These lines show that a start has failed, even if its beginning is no longer among the lines. */
+/** Matches a line that shows a failed start, even if kdr has not read the beginning of that start. */
 const FAILED_START_PATTERN = /Fatal error during \S+ startup|Exiting Kafka due to|Error starting the schema registry/
 
 const hasLine = (lines: readonly string[], pattern: RegExp): boolean => lines.some((line) => pattern.test(line))

@@ -48,7 +48,7 @@ const listMissedChanges = ({ stored }: RegistryView, { held }: RegistryInstance)
   ]
 }
 
-/** Only READWRITE is compared, because a registry without modes reports it whatever its topic has. */
+/** kdr compares only READWRITE, because a registry without modes reports it whatever its topic has. */
 const listInstancesInOldMode = ({ stored, instances }: RegistryView): readonly RegistryInstance[] =>
   stored.known && !stored.value.isDenied && stored.value.modes[GLOBAL_SUBJECT] === 'READWRITE'
     ? instances.filter(({ mode }) => mode.known && mode.value !== 'READWRITE')

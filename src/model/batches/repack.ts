@@ -30,7 +30,7 @@ const SMALL_BATCH_BYTES = 64 * KIB
 const GROUP_BYTES = 256 * KIB
 /** Repacking stops once it has decompressed this much, so that one full group is enough. */
 const STOP_EXPANDED_BYTES = MAX_EXPANDED_BYTES / 2
-/** It also stops after about this many batches to send, because a tiny one takes more memory than its bytes. */
+/** Repacking also stops after about this many batches, because a tiny one takes more memory than its bytes. */
 const MAX_RESULT_BATCHES = 500
 
 export interface RepackOptions {

@@ -75,7 +75,7 @@ interface RegistryIncident {
   readonly expected: readonly SchemaKey[]
   /** The schemas that the manifest has, and that kdr can therefore restore. */
   readonly safe: readonly SchemaKey[]
-  /** Those of them that the topic lacks, and that this run restores. */
+  /** The schemas of the manifest that the topic lacks, and that this run restores. */
   readonly lost: readonly SchemaKey[]
   /** Whether the manifest has the raw records of the registry's topic. */
   readonly raw: boolean

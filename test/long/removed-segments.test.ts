@@ -9,7 +9,14 @@ import { getLabStateFile } from '../../src/lab/labs.ts'
 import { KEPT_FILES_DIR } from '../../src/model/damaged-files/formats.ts'
 import { MIB, minutes } from '../../src/units.ts'
 import { areAllInSync, getSandboxLabs, type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
-import { expectRecovered, flattenOutput, grantRecovery, listIntentKeys } from '../real/kdr-run.ts'
+import {
+  expectExit,
+  expectRecovered,
+  flattenOutput,
+  grantRecovery,
+  listIntentKeys,
+  parseEvents,
+} from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 const TIMEOUT_MS = minutes(4)
@@ -55,10 +62,8 @@ describe.each(['3.5', '4'])('logs that begin at different offsets, on Kafka %s',
       async () => (await lab.clients.kafka.metadata(newDeadline())).brokers.every(({ id }) => id !== broker),
       TIMEOUT_MS,
     )
-  const recover = async (...words: readonly string[]) =>
-    expectRecovered(
-      await lab.sandbox.kdr(['recover', ...words, '--cluster', name, ...grantRecovery(name), '--output', 'ndjson']),
-    )
+  const recover = (...words: readonly string[]) =>
+    lab.sandbox.kdr(['recover', ...words, '--cluster', name, ...grantRecovery(name), '--output', 'ndjson'])
 
   /** Creates topics of one partition that broker 1 leads, while broker 2 is the preferred leader. */
   const createTopics = async (all: Readonly<Record<string, Readonly<Record<string, string>>>>) => {
@@ -135,7 +140,7 @@ describe.each(['3.5', '4'])('logs that begin at different offsets, on Kafka %s',
 
     await kill(2)
     await waitForUnregistered(2)
-    const events = await recover('single-broker')
+    const events = expectRecovered(await recover('single-broker'))
     expect(listIntentKeys(events)).toEqual(['start-broker', 'canary', 'elect-preferred'])
     expect(JSON.stringify(events)).not.toMatch(/lacks the oldest|were removed|not checked: kdr|NOT ELECTED/)
     expect(existsSync(locate(2, KEPT_FILES_DIR))).toBe(false)
@@ -157,7 +162,11 @@ describe.each(['3.5', '4'])('logs that begin at different offsets, on Kafka %s',
     expect(flattenOutput(diagnosed)).toMatch(
       /at-risk.*broker 2 lacks the oldest 3 records of restarted-0.*single-broker --broker 2/,
     )
-    await recover()
+    const events = parseEvents(expectExit(await recover(), 0))
+    expect(events.filter(({ type }) => type === 'run.finished')).toMatchObject([
+      { outcome: 'recovered', rpoRecords: 0 },
+    ])
+    expect(events.at(-1)).toMatchObject({ diagnosis: { verdict: 'healthy' } })
     expect(await readStarts('restarted')).toEqual([0, 0, 0])
   })
 
@@ -168,7 +177,7 @@ describe.each(['3.5', '4'])('logs that begin at different offsets, on Kafka %s',
     await kill(1)
     removeOldSegments(1, 'kept')
 
-    const keys = listIntentKeys(await recover('multi-broker'))
+    const keys = listIntentKeys(expectRecovered(await recover('multi-broker')))
     expect(keys.filter((key) => /^(move-files-aside|copy-replicas)/.test(key))).toHaveLength(1)
     expect(await readStarts('kept')).toEqual([0, 0, 0])
   })

@@ -1,0 +1,68 @@
+// The stored fields that 0.8.0 added, from one real broker with its own controller, and from a simulated drill.
+//
+// - small-loss: a log lost its last 3 records between two backups.
+// - quiet: kdr protect watched a cluster without writes, which was then lost and rebuilt.
+// - to-time: a restore with --to-time left the last records of its backup behind.
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { afterAll, expect, it } from 'vitest'
+import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
+import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { findLossHolds } from '../../src/backup/prune/lost-records.ts'
+import { scanBackupStore } from '../../src/backup/read/catalog.ts'
+import { getRestoredUntil, readAllNotes } from '../../src/backup/resets/notes.ts'
+import { findRestorableMoment } from '../../src/backup/restorable-moment.ts'
+import { resolveObjectives } from '../../src/config/objectives.ts'
+import { parseConfig } from '../../src/config/parse.ts'
+import { readRunSummary } from '../../src/report/history.ts'
+import { minutes } from '../../src/units.ts'
+import { NO_ABORT } from '../helpers/no-abort.ts'
+import { unpackReleasedSamples } from './release-samples.ts'
+
+const { folder, remove } = unpackReleasedSamples('0.8.0-new-formats')
+afterAll(remove)
+const openStore = (name: string) => openDirectoryStore({ path: join(folder, name) })
+const readRun = (run: string) => readRunSummary(createFileRunStore(join(folder, 'state')), run)
+
+it.each([
+  ['small-loss', 'full_backup_20270102_182936'],
+  ['to-time', 'full_backup_20270102_183204'],
+])('holds the chain with the missing records of %s, and sees no reset', async (name, backup) => {
+  const store = openStore(name)
+  const { backups } = await scanBackupStore(store, NO_ABORT)
+  expect(await findLossHolds(store, backups, NO_ABORT)).toMatchObject([{ backup, isOpenReset: false }])
+})
+
+it('reads how many records a topic has lost', async () => {
+  const [note] = await readAllNotes(openStore('small-loss'), NO_ABORT)
+  expect(note?.truncation?.topics).toMatchObject([{ name: 'orders', records: { had: 1003, gone: 3 } }])
+})
+
+it('reads the moment at which the restored records end', async () => {
+  const notes = await readAllNotes(openStore('to-time'), NO_ABORT)
+  expect(notes.map(getRestoredUntil)).toEqual([Date.parse('2027-01-02T18:32:00Z')])
+})
+
+it('reads when the backup of a quiet cluster last had everything', async () => {
+  const restorableAt = Date.parse('2027-01-02T18:31:01.549Z')
+  expect(await findRestorableMoment(openStore('quiet'), 'full_backup_20270102_183001990', NO_ABORT)).toBe(restorableAt)
+  expect(readRun('20270102-183128-complete-loss-41162a').started?.options).toMatchObject({ rebuild: { restorableAt } })
+})
+
+it.each([
+  ['20270102-183128-complete-loss-41162a', { failedAt: null, seconds: 26.204, isLowerBound: true }],
+  [
+    '20270102-183250-single-broker-15fc1f',
+    { failedAt: '2027-01-02T18:32:49.984Z', seconds: 12.247, isLowerBound: false },
+  ],
+])("reads the incident's time of run %s", (run, incidentTime) => {
+  expect(readRun(run)).toMatchObject({ broken: null, finished: { verdict: { incidentTime } } })
+})
+
+it('reads targets that are written as in a runbook', () => {
+  const { clusters } = parseConfig(readFileSync(join(folder, 'kdr.yaml'), 'utf8'), 'kdr.yaml', () => {})
+  expect(resolveObjectives(clusters?.['prod']?.objectives)).toMatchObject({
+    'multi-broker': { rpoWindow: minutes(5) },
+    zookeeper: { rto: minutes(90) },
+  })
+})

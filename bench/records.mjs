@@ -59,10 +59,10 @@ export const withRecords = async (lab, codec, use) => {
 }
 
 /** Restores the newest backup in the store as topics with this prefix. */
-export const restoreLatest = ({ kdr }, store, prefix, env) =>
+export const restoreLatest = ({ kdr }, store, prefix, env, cluster = ['--cluster', NAME]) =>
   kdr(
     [
-      ...['backup', 'restore', 'latest', 'all', '--cluster', NAME, '--store', store, '--output', 'json'],
+      ...['backup', 'restore', 'latest', 'all', ...cluster, '--store', store, '--output', 'json'],
       ...['--topic-prefix', prefix, '--no-groups', '--non-interactive', '--allow', 'change'],
     ],
     { env },

@@ -111,14 +111,32 @@ const measureReferences = async (machine, lab) => {
   return { start, usual }
 }
 
-/** Measures kdr and the baseline in turn. Each goes first in every other round. */
-const measureVersions = async (machine, topic, rounds) => {
-  const measured = { ours: [], theirs: [] }
-  const versions = Object.entries({ ours: machine, theirs: machine.baseline })
-  for (let round = 0; round < rounds; round += 1)
-    for (const [name, version] of round % 2 === 0 ? versions : versions.toReversed())
-      measured[name].push(await measureKdr(version, topic, `${name}-${round}`))
-  return measured
+/**
+ * Runs each command with kdr and the baseline at the same time. The speed of a shared machine changes from one command
+ * to the next by more than the target allows, and this way it changes for both.
+ */
+const measureSideBySide = async (machine, lab, topic, round) => {
+  const folder = path.join(machine.home, `${topic}-${round}`)
+  const runBoth = (run) =>
+    Promise.all(
+      Object.entries({ ours: machine, theirs: machine.baseline }).map(([name, version]) => {
+        // A state folder allows only one restore at a time, so each version has its own.
+        const env = { XDG_STATE_HOME: path.join(folder, `${name}-state`) }
+        return run(version, path.join(folder, name), env, `${topic}-${round}-${name}-`)
+      }),
+    )
+  const cluster = ['--bootstrap', lab.bootstrap]
+  try {
+    return {
+      backup: await runBoth(({ kdr }, store, env) =>
+        kdr(['backup', 'create', ...cluster, '--store', store, '--topic', topic], { env }),
+      ),
+      verify: await runBoth(({ kdr }, store, env) => kdr(['backup', 'verify', 'latest', '--store', store], { env })),
+      restore: await runBoth((version, store, env, prefix) => restoreLatest(version, store, prefix, env, cluster)),
+    }
+  } finally {
+    rmSync(folder, { recursive: true, force: true })
+  }
 }
 
 const measureShape = async (machine, lab, shape, rounds) => {
@@ -131,7 +149,10 @@ const measureShape = async (machine, lab, shape, rounds) => {
     const measured = await measureKdr(machine, topic)
     if ((await readRows(machine, lab, `${topic}-again-${topic}`)).checksum !== read.checksum)
       throw new Error('the restored topic has other records')
-    return { ...measured, read, write, versions: machine.baseline && (await measureVersions(machine, topic, rounds)) }
+    const versions = []
+    for (let round = 0; machine.baseline && round < rounds; round += 1)
+      versions.push(await measureSideBySide(machine, lab, topic, round))
+    return { ...measured, read, write, versions }
   } finally {
     await lab.remove(topic)
   }
@@ -183,7 +204,7 @@ const BASELINE_FIGURES = [
   what: `${what} ÷ the baseline`,
   most: BASELINE_TARGET,
   pick: ({ versions }) => {
-    const [ours, theirs] = [versions.ours, versions.theirs].map((all) => median(all.map((each) => each[kind][time])))
+    const [ours, theirs] = [0, 1].map((side) => median(versions.map((each) => each[kind][side][time])))
     return { ours, theirs }
   },
 }))

@@ -18,7 +18,7 @@ import { findClusterBackup, findRemainder } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { readCutTime } from '../moment/rewind.ts'
-import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
+import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { type FirstRecord, hasAnyRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
 import {
@@ -222,6 +222,15 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     }
   }
 
+  /** Finds the last backup of a broken chain that has the lost topic. Later backups lack it, or have the live one. */
+  const findTopicRemainder = async () => {
+    const names = new Set(unusable.map(({ name }) => name))
+    const broken = orderBackups(listing.backups.filter(({ name }) => names.has(name))).map(({ backup }) => backup)
+    for await (const { key, last } of listIncarnations(broken, topic, lookup))
+      if (key !== current?.key || toTime !== null) return findRemainder(opened.store, listing, [last], signal)
+    return undefined
+  }
+
   return {
     backups,
     lookup,
@@ -233,7 +242,7 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     findLastBefore,
     toPart,
     listDamage,
-    findRemainder: () => findRemainder(opened.store, listing, unusable.toReversed(), signal),
+    findTopicRemainder,
   }
 }
 
@@ -490,7 +499,7 @@ export const chooseTopicSources = async (
 ): Promise<SearchResult> => {
   const finder = await openSearch(opened, search, signal)
   const addRemainder = async (hint: Message): Promise<Message> => {
-    const rest = await finder.findRemainder()
+    const rest = await finder.findTopicRemainder()
     if (rest === undefined) return hint
     const { text, command } = adviseOnRemainder(rest.name, search.topic, opened.store.location)
     return advise`${hint}; ${text}: ${command}`
@@ -501,6 +510,6 @@ export const chooseTopicSources = async (
     throw new KdrError(cause.message, { code: cause.code, exit: 'corrupt', hint, cause })
   })
   if ('blocked' in found) return { ...found, hint: await addRemainder(found.hint) }
-  const rest = found.target.damage.length > 0 ? await finder.findRemainder() : undefined
+  const rest = found.target.damage.length > 0 ? await finder.findTopicRemainder() : undefined
   return rest === undefined ? found : { ...found, remainder: rest.name }
 }

@@ -121,7 +121,7 @@ export interface TopicIncident {
    * after it. A `backup` of null in one of these stands for the live topic.
    */
   readonly sources: TopicSources
-  /** The newest backup of a broken chain, which only a restore with --allow-gaps can use. */
+  /** The last backup with the topic in a broken chain. Only a restore with --allow-gaps can use it. */
   readonly remainder: string | null
   /** The ids of the later topics that may have records of a restore with other choices. kdr appends none of theirs. */
   readonly withheld: readonly string[]

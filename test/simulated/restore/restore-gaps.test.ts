@@ -117,7 +117,7 @@ describe('the commands on a chain that lacks an archive', () => {
   const GRANTS = '--non-interactive --allow restart,change,stop,delete,lose-data --confirm prod --accept-loss all'
 
   /** Makes three backups, each with 10 records, and loses the cluster. */
-  const openStory = async (hasNewerChain = false) => {
+  const openStory = async (sequel?: 'newer chain' | 'deleted topic') => {
     const { kdr, deploy, store } = openCommandLine()
     const source = deploy({ topics: SOURCE_TOPICS })
     const names: string[] = []
@@ -126,7 +126,12 @@ describe('the commands on a chain that lacks an archive', () => {
       names.push(JSON.parse((await kdr('backup create --incremental --output json')).out).name)
     }
     const moment = new Date(source.ports.clock.now() + 1000).toISOString()
-    if (hasNewerChain) {
+    if (sequel === 'deleted topic') {
+      await source.write.restore.deleteTopics(['orders'], NO_ABORT)
+      await source.ports.clock.sleep(60_000)
+      expect(JSON.parse((await kdr('backup create --incremental --output json')).out).type).toBe('incremental')
+    }
+    if (sequel === 'newer chain') {
       await source.ports.clock.sleep(60_000)
       await kdr('backup create --incremental')
       await source.ports.clock.sleep(60_000)
@@ -175,7 +180,7 @@ describe('the commands on a chain that lacks an archive', () => {
     [1, false, 20],
     [1, true, 21],
   ])('print that restore for a deleted topic without archive %i (--backup: %s)', async (missing, isNamed, exit) => {
-    const { kdr, names, remove, source, target } = await openStory()
+    const { kdr, names, remove, source, target } = await openStory('deleted topic')
     target.state.clusterId = source.state.clusterId
     remove(names[missing])
     const { code, text } = await kdr(`recover topic orders ${isNamed ? `--backup ${names[2]} ` : ''}${GRANTS}`)
@@ -185,7 +190,7 @@ describe('the commands on a chain that lacks an archive', () => {
   })
 
   it.each([0, 1])('name the missing archive %i of an earlier chain that --to-time needs', async (missing) => {
-    const { kdr, names, moment, remove, target } = await openStory(true)
+    const { kdr, names, moment, remove, target } = await openStory('newer chain')
     remove(names[missing])
     const { code, text } = await kdr(`backup restore latest all --to-time ${moment} ${GRANTS}`)
     expect([code, text]).toEqual([20, expect.stringContaining('lack the records of orders')])

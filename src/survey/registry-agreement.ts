@@ -48,7 +48,7 @@ const listMissedChanges = ({ stored }: RegistryView, { held }: RegistryInstance)
   ]
 }
 
-/** kdr compares only READWRITE, because a registry without modes reports it whatever its topic has. */
+/** A registry without modes always reports READWRITE, so kdr compares only that mode. */
 const listInstancesInOldMode = ({ stored, instances }: RegistryView): readonly RegistryInstance[] =>
   stored.known && !stored.value.isDenied && stored.value.modes[GLOBAL_SUBJECT] === 'READWRITE'
     ? instances.filter(({ mode }) => mode.known && mode.value !== 'READWRITE')

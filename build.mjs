@@ -88,9 +88,11 @@ const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('
 const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
 /** A run needs at most one of these, and adds it to the list itself. */
 const BUCKET_ADAPTER = /adapters\/(s3|gcs|azure)\//
-const listed = (source) => {
+/** This file only loads commands. A run has its own command already, and needs no other. */
+const COMMAND_TREE = path.resolve('src/cli/tree.ts')
+const listed = (source, file) => {
   const imports = (source.match(LATER) ?? []).filter((each) => !BUCKET_ADAPTER.test(each))
-  return imports.length === 0
+  return imports.length === 0 || file === COMMAND_TREE
     ? source
     : `${source}\n;(globalThis.kdrParts ??= []).push(${imports.map((each) => `() => ${each}`).join(', ')})`
 }
@@ -104,7 +106,7 @@ const files = {
     onLoad({ filter: /\.(ts|[cm]?js)$/, namespace: 'file' }, ({ path: file }) => {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
       return file.endsWith('.ts')
-        ? { contents: listed(bundleRequires(source, file)), loader: 'ts' }
+        ? { contents: listed(bundleRequires(source, file), file), loader: 'ts' }
         : { contents: source.replace(PROXY_AGENT_IMPORT, 'require(') + FIRST_LINE, loader: 'js' }
     })
     onResolve({ filter: UNUSED }, ({ path: name }) => ({ path: name, namespace: 'unused' }))

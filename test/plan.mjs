@@ -26,7 +26,11 @@ const take = (...patterns) =>
   })
 
 // They depend most on the version of Node, so they stay on the one that started the tests.
-const BUNDLE_FILES = take('bundle/*', 'unit/backup/(write/write-archive|verify/worker-results|shards/worker)')
+const BUNDLE_FILES = take(
+  'bundle/*',
+  'unit/cli/replaced',
+  'unit/backup/(write/write-archive|verify/worker-results|shards/worker)',
+)
 
 // Without real servers, but too slow for `npm test`.
 const SLOW_FILES = take(
@@ -38,7 +42,7 @@ const SLOW_FILES = take(
   'unit/adapters/s3/aws-settings',
   'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images)',
   'unit/model/memory-heap-growth',
-  'unit/cli/(help|replaced|run/team-runs|commands/backup/verify/in-cluster)',
+  'unit/cli/(help|run/team-runs|commands/backup/verify/in-cluster)',
   'released/(commands|opens-*)',
   // They write or damage many archives.
   'unit/backup/(protect/chains|protect/year|read/unlisted-archives)',

@@ -8,8 +8,8 @@ import { loadAllCodecs } from '../../model/batches/compression.ts'
 
 type PartImport = () => Promise<unknown>
 /**
- * `kdrParts` lists every `import()` of the parts loaded so far. build.mjs fills it. It is undefined when kdr runs from
- * its source, as in tests.
+ * `kdrParts` lists every `import()` of the parts loaded so far, except those of commands. build.mjs fills it. It is
+ * undefined when kdr runs from its source, as in tests.
  */
 type BundleGlobals = { readonly kdrParts?: PartImport[] }
 

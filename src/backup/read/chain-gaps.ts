@@ -232,5 +232,5 @@ export const listGapWarnings = (gaps: readonly ChainGap[] = []): readonly string
         'Deleted keys, and records that a truncation had undone, may return.',
       ]
 
-export const formatGapRestore = (name: string, what: string, store: string): Message =>
-  kdr('backup', 'restore', name, what, '--allow-gaps', '--store', store)
+export const formatGapRestore = (name: string, what: string, store: string, ...flags: readonly string[]): Message =>
+  kdr('backup', 'restore', name, what, ...flags, '--allow-gaps', '--store', store)

@@ -18,6 +18,7 @@ import { findClusterBackup, findRemainder } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { readCutTime } from '../moment/rewind.ts'
+import { formatGapRestore } from '../read/chain-gaps.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { type FirstRecord, hasAnyRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
@@ -473,19 +474,7 @@ const searchSources = async (
 /** A recovery joins no records across a missing archive, so a restore has to load them into another topic. */
 export const adviseOnRemainder = (backup: string, topic: string, store: string) => ({
   text: `to restore what the store still has of ${backup} into rest.${topic}`,
-  command: kdr(
-    'backup',
-    'restore',
-    backup,
-    'all',
-    '--topic',
-    topic,
-    '--topic-prefix',
-    'rest.',
-    '--allow-gaps',
-    '--store',
-    store,
-  ),
+  command: formatGapRestore(backup, 'all', store, '--topic', topic, '--topic-prefix', 'rest.'),
 })
 
 /**

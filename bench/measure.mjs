@@ -61,6 +61,13 @@ export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
 
 export const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)]
 
+/**
+ * Returns the pair of times with the median ratio. The speed of a shared machine changes between rounds, so the medians
+ * of the two sides may come from a slow round and a fast one.
+ */
+export const selectMedianPair = (pairs) =>
+  pairs.toSorted((a, b) => a.ours / a.theirs - b.ours / b.theirs)[Math.floor(pairs.length / 2)]
+
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value)]))
 
 /**

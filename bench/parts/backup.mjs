@@ -40,7 +40,7 @@ const large = (codec) => ({
 })
 
 /** Few records in many partitions: Kafka has no tool to compare that with. */
-const whole = {
+const whole = (rounds) => ({
   what: '`kdr backup create` of the whole cluster, 5 records in each of up to 1,000 partitions',
   lab: 'each size',
   unit: 's',
@@ -59,9 +59,9 @@ const whole = {
           '--output',
           'json',
         ])
-    return inTurn(3, withBaseline(machine, backUp), { warm: 0 })
+    return inTurn(rounds, withBaseline(machine, backUp), { warm: 0 })
   },
-}
+})
 
 export const keyBackup = ({ rounds }) => [
   {
@@ -73,4 +73,4 @@ export const keyBackup = ({ rounds }) => [
   },
 ]
 
-export const backup = ({ codecs }) => [whole, ...codecs.map(large)]
+export const backup = ({ codecs, rounds }) => [whole(rounds), ...codecs.map(large)]

@@ -5,12 +5,11 @@ import { inTurn, withBaseline } from '../measure.mjs'
 import { readLog, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 const DELAY_MS = 30
-const ROUNDS = 3
 
-const measureBoth = (machine, lab, topic) =>
+const measureBoth = (machine, lab, topic, rounds) =>
   withStore(machine, [DELAY_MS, 0], async ([slow, fast]) => {
     const compare = (run) =>
-      inTurn(ROUNDS, {
+      inTurn(rounds, {
         ...withBaseline(machine, (version, name) => (round) => run(version, `${name}-${round}`, slow)),
         theirs: (round) => run(machine, `fast-${round}`, fast),
       })
@@ -27,14 +26,14 @@ const measureBoth = (machine, lab, topic) =>
     return { create, restore }
   })
 
-export const delay = () => {
+export const delay = ({ rounds }) => {
   let series = null
   return ['create', 'restore'].map((command) => ({
     what: `\`kdr backup ${command}\` of ${SIZE} through a store with ${DELAY_MS} ms of delay ÷ without`,
     lab: 'once',
     target: () => 1.25,
     run: async (machine, lab) => {
-      series ??= withRecords(lab, 'lz4', (topic) => measureBoth(machine, lab, topic))
+      series ??= withRecords(lab, 'lz4', (topic) => measureBoth(machine, lab, topic, rounds))
       return (await series)[command]
     },
   }))

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { repeatLogAsBackup } from '../archive.mjs'
 import { NAME } from '../lab.mjs'
-import { BASELINE_TARGET, measureInTurn, median, stopped } from '../measure.mjs'
+import { BASELINE_TARGET, median, selectMedianPair, stopped } from '../measure.mjs'
 import { RECORDS, restoreLatest, SIZE, withRecords } from '../records.mjs'
 
 const SHAPE_RECORDS = 0.6 * RECORDS
@@ -203,10 +203,8 @@ const BASELINE_FIGURES = [
 ].map(([what, kind, time]) => ({
   what: `${what} ÷ the baseline`,
   most: BASELINE_TARGET,
-  pick: ({ versions }) => {
-    const [ours, theirs] = [0, 1].map((side) => median(versions.map((each) => each[kind][side][time])))
-    return { ours, theirs }
-  },
+  pick: ({ versions }) =>
+    selectMedianPair(versions.map(({ [kind]: [ours, theirs] }) => ({ ours: ours[time], theirs: theirs[time] }))),
 }))
 
 export const SHAPE_NAMES = SHAPES.map(({ name }) => name)
@@ -234,11 +232,14 @@ export const shapes = (options) => {
 /** Restores a topic on both Nodes in turn, and returns their processor times. */
 const measureOnNodes = async (machine, topic, rounds) => {
   const store = path.join(machine.home, topic)
-  const restoreOn = (node) => (round) => restoreLatest(machine.onNode(node), store, `${topic}-on-${node}-${round}-`)
+  const restoreOn = async (node, round) =>
+    (await restoreLatest(machine.onNode(node), store, `${topic}-on-${node}-${round}-`)).cpu
   try {
     await machine.kdr(['backup', 'create', '--cluster', NAME, '--store', store, '--topic', topic])
-    const { ours, theirs } = await measureInTurn(rounds, { ours: restoreOn(20), theirs: restoreOn(24) })
-    return { ours: ours.cpu, theirs: theirs.cpu }
+    const pairs = []
+    for (let round = 0; round < rounds; round += 1)
+      pairs.push({ ours: await restoreOn(20, round), theirs: await restoreOn(24, round) })
+    return selectMedianPair(pairs)
   } finally {
     rmSync(store, { recursive: true, force: true })
   }

@@ -72,7 +72,7 @@ const readLoadSeconds = ({ home }, run) => {
   return (readTime('step.acted') - readTime('step.intent')) / 1000
 }
 
-const measureKdr = async (machine, topic, round = 'again') => {
+const measureKdr = async (machine, topic, round) => {
   const store = path.join(machine.home, topic)
   const where = ['--cluster', NAME, '--store', store]
   try {
@@ -146,8 +146,8 @@ const measureShape = async (machine, lab, shape, rounds) => {
     if (shape.name === 'compacted') await waitForCompaction(machine, lab, topic)
     const read = await readRows(machine, lab, topic)
     const write = await kcat(machine, lab, `-P -t ${topic}-copy -z ${shape.codec} -X acks=all -l "$2"`)
-    const measured = await measureKdr(machine, topic)
-    if ((await readRows(machine, lab, `${topic}-again-${topic}`)).checksum !== read.checksum)
+    const measured = await measureThrice((round) => measureKdr(machine, topic, round))
+    if ((await readRows(machine, lab, `${topic}-1-${topic}`)).checksum !== read.checksum)
       throw new Error('the restored topic has other records')
     const versions = []
     for (let round = 0; machine.baseline && round < rounds; round += 1)

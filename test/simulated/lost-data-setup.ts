@@ -81,12 +81,18 @@ export const stageCluster = async (commandLine: CommandLine, options: Parameters
   }
 }
 
-/** Makes the leaders of these topics give no offsets. The result lets them answer again. */
-export const silenceLeaders = ({ ports: { kafka } }: Pick<Cluster, 'ports'>, topics: readonly string[]) => {
+/** Makes the leaders of these topics, or of one partition, give no offsets. The result lets them answer again. */
+export const silenceLeaders = (
+  { ports: { kafka } }: Pick<Cluster, 'ports'>,
+  topics: readonly string[],
+  partition?: number,
+) => {
   const { offsets } = kafka
   kafka.offsets = async (...request) =>
     (await offsets.apply(kafka, request)).map((row) =>
-      topics.includes(row.topic) ? { ...row, offset: unknown('no leader', 'test') } : row,
+      topics.includes(row.topic) && row.partition === (partition ?? row.partition)
+        ? { ...row, offset: unknown('no leader', 'test') }
+        : row,
     )
   return () => Object.assign(kafka, { offsets })
 }

@@ -1,5 +1,5 @@
 // Losses that keep the topic ids: what the commands say, what the prune keeps, and that ordinary life is no such loss.
-import { existsSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, expect, it, vi } from 'vitest'
 import { appendToLeader } from '../../../src/adapters/simulated/controller.ts'
@@ -247,6 +247,41 @@ describe('a small loss has no note', () => {
     await run(0, 'diagnose --check')
     truncate(cluster, ['orders'], 1)
     await backUp()
+    await prune()
+    expect(isStored(backup)).toBe(true)
+  })
+
+  it.each(['', ' --incremental'])('keeps its chain after an accepted loss beside a silent log%s', async (flags) => {
+    const { run, cluster, backUp, prune, isStored, store } = await stage()
+    const backUpWithoutLeader = async (more: string): Promise<string> =>
+      JSON.parse((await run(20, `backup create -o json${more}`)).out).name
+    await cluster.write.restore.createTopics(
+      [{ name: 'wide', partitions: 2, replicationFactor: 3, configs: {} }],
+      NO_ABORT,
+    )
+    await cluster.write.kafka.append(
+      { topic: 'wide', partition: 1 },
+      [{ key: null, value: Buffer.from('a') }],
+      NO_ABORT,
+    )
+    await produce(cluster, ['wide'], ...'abcd')
+    await backUp()
+
+    const answerAgain = silenceLeaders(cluster, ['wide'], 1)
+    await backUpWithoutLeader(' --incremental')
+    truncate(cluster, ['wide'], 3)
+    await backUpWithoutLeader(flags)
+    await run(0, 'assess --accept-reset')
+    await produce(cluster, ['wide'], 'e')
+    const backup = await backUpWithoutLeader(' --incremental')
+
+    const notes = join(store, 'resets')
+    const earlier = readdirSync(notes)
+    truncate(cluster, ['wide'], 3)
+    await backUpWithoutLeader(flags)
+    answerAgain()
+    await backUp()
+    for (const file of readdirSync(notes)) if (!earlier.includes(file)) rmSync(join(notes, file))
     await prune()
     expect(isStored(backup)).toBe(true)
   })

@@ -1,5 +1,6 @@
-// Several kdr load one restore into real brokers. One of them is killed half-way and started again: each record is
-// there once, in order.
+// Several kdr load one restore into real brokers. Each record is there once, in order, also if one of them is killed
+// half-way or the chain lacks an archive.
+import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
@@ -65,4 +66,29 @@ it('restores every record once and in order with three parallel workers, althoug
   for (const result of await others) expectExit(result, 0)
   const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) expect(await made.readValues(`again.${topic}`)).toEqual(await made.readValues(topic))
+})
+
+it('shares the restore of a chain that lacks an archive', async () => {
+  const store = path.join(lab.sandbox.home, 'gapped')
+  const run = (...args: readonly string[]) => lab.sandbox.kdr([...args, '--cluster', NAME, '--store', store])
+  const topics = Array.from({ length: SHARD_COUNT }, (_, at) => `gapped-${at}`)
+  const made = await openTestProducer(lab.clients.kafka)
+  for (const topic of topics) await made.createTopic(topic)
+
+  const names: string[] = []
+  for (const value of ['before', 'missing', 'after']) {
+    for (const topic of topics) await made.writeValues(topic, [value])
+    const backup = await run('backup', 'create', '--incremental', '--topic', 'gapped-*', '--output', 'json')
+    expectExit(backup, 0)
+    names.push(JSON.parse(backup.out).name)
+  }
+  rmSync(path.join(store, `${names[1]}.tar.gz`))
+
+  const restoreRest = ['backup', 'restore', 'latest', 'all', '--allow-gaps', '--topic-prefix', 'rest.']
+  const results = await Promise.all(
+    topics.map((_, at) => run(...restoreRest, '--shard', `${at + 1}/${SHARD_COUNT}`, ...RESTORE_GRANTS)),
+  )
+  // Only the coordinator judges the whole restore.
+  for (const [at, result] of results.entries()) expectExit(result, at === 0 ? 20 : 0)
+  for (const topic of topics) expect(await made.readValues(`rest.${topic}`)).toEqual(['before', 'after'])
 })

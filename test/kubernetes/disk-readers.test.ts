@@ -1,6 +1,7 @@
 // kdr reads the disks of brokers without a running pod from its own pods, in parallel, and removes the pods that a
-// killed kdr has left.
+// killed kdr has left. It reads the disk of a running pod from inside.
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { execInPod } from '../../src/adapters/kubernetes/network/exec.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { makeBusyboxStatefulSet, openTestNamespace, type TestNamespace } from './test-namespace.ts'
@@ -134,4 +135,37 @@ it('reads the disk of a crash-looping pod from a second pod', async () => {
   expect(await disk()).toMatchObject([{ known: true, value: 'intact' }])
   expect(await listReaderPods()).toEqual([])
   await crashing.close()
+})
+
+it('sees at once that the full disk of a running pod has room again', async () => {
+  const fill = 'echo node.id=1 > /data/meta.properties; cat /dev/zero > /data/filler; sleep 100000'
+  await testNamespace.apply({
+    apiVersion: 'v1',
+    kind: 'Pod',
+    metadata: { name: 'full-0', namespace: NAMESPACE, labels: { app: 'full' } },
+    spec: {
+      containers: [
+        {
+          name: 'tools',
+          image: 'kdr.local/tools:1',
+          command: ['sh', '-c', fill],
+          volumeMounts: [{ name: 'data', mountPath: '/data' }],
+        },
+      ],
+      volumes: [{ name: 'data', emptyDir: { medium: 'Memory', sizeLimit: '4Mi' } }],
+      terminationGracePeriodSeconds: 1,
+    },
+  })
+  await testNamespace.ready('full-0')
+  const full = openKubernetes({ ...testNamespace.settings, selectors: { broker: 'app=full' } })
+  const readFreeBytes = async () => {
+    const usable = (await full.members(newDeadline()))[0]?.volumes[0]?.usableBytes
+    return usable?.known === true ? usable.value : null
+  }
+  await waitForValue('the disk is full', async () => (await readFreeBytes()) === 0)
+
+  await execInPod(testNamespace.client, 'full-0', 'tools', ['rm', '/data/filler'], newDeadline())
+  expect(await readFreeBytes()).not.toBe(0)
+  await waitForValue('the disk has room', async () => ((await readFreeBytes()) ?? 0) > 0)
+  await full.close()
 })

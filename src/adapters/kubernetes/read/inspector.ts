@@ -6,7 +6,7 @@
 import { performance } from 'node:perf_hooks'
 import type { V1Container, V1Pod } from '@kubernetes/client-node'
 import { errorMessage, hasCode } from '../../../errors.ts'
-import type { ReplicaOnDisk } from '../../../model/disks.ts'
+import { isDiskFull, type ReplicaOnDisk } from '../../../model/disks.ts'
 import { unfoldLogLine } from '../../../model/formats/log-lines.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import { type NodeRole, parsePodOrdinal } from '../../../model/node.ts'
@@ -157,6 +157,8 @@ export const getClaimsFingerprint = (entry: ExpectedPod, { claims }: KubeSnapsho
 const areDisksIntact = (disks: readonly PodDisk[]): boolean =>
   disks.length > 0 && disks.every(({ meta, zooKeeper }) => meta !== null || zooKeeper === 'data')
 
+const withoutSizes = (disk: PodDisk): PodDisk => ({ ...disk, usableBytes: null, totalBytes: null })
+
 /**
  * Returns the node id on the disks, or null if they have none. It is unknown if they differ, because one of them then
  * belongs to another broker.
@@ -210,10 +212,7 @@ const createDiskReader = (client: KubeClient) => {
     const remembered = unmounted.get(name)
     if (!runs && remembered !== undefined && remembered.claims === claimsFingerprint) {
       // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
-      const disks =
-        pod === null
-          ? remembered.disks
-          : remembered.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
+      const disks = pod === null ? remembered.disks : remembered.disks.map(withoutSizes)
       return known(disks, `its volume claims, mounted in pod kdr-look-${name}`)
     }
     unmounted.delete(name)
@@ -254,8 +253,10 @@ const createDiskReader = (client: KubeClient) => {
 
       // Disks without data are not cached, because a node that has just started may be about to fill them.
       if (!areDisksIntact(disks)) return known(disks, source)
-      lastIntact.set(incarnation, known(disks, source))
-      return cache.set(incarnation, known(disks, source), CACHE_TTL_MS)
+      // A full disk is measured at every read, because a recovery or the operator is about to make room on it.
+      const isFull = disks.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes))
+      lastIntact.set(incarnation, known(isFull ? disks.map(withoutSizes) : disks, source))
+      return isFull ? known(disks, source) : cache.set(incarnation, known(disks, source), CACHE_TTL_MS)
     } catch (error) {
       if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', source)
       if (!hasCode(error, 'forbidden'))

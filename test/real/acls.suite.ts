@@ -120,9 +120,14 @@ export const describeAcls = (kafka: LabVersion): void => {
     beforeAll(async () => {
       lab = await startRealLab(kafka, { name: `rights-${kafka}` })
       secured = await restartWithAuthorizer(lab, kafka)
-      admin = open(findLab(lab.name, lab.home)?.bootstrap ?? [], null)
+      const bootstrap = findLab(lab.name, lab.home)?.bootstrap ?? []
+      admin = open(bootstrap, null)
       limited = open(secured, { mechanism: 'plain', ...LIMITED_USER })
-      await waitUntil('three brokers answer', async () => (await admin.topics([], newDeadline())).brokers.length === 3)
+      // With ZooKeeper, a broker registers before it listens.
+      await waitUntil('three brokers answer', async () =>
+        (await admin.ping(bootstrap, newDeadline())).every(({ answer }) => answer === 'ready'),
+      )
+      await waitUntil('they are listed', async () => (await admin.topics([], newDeadline())).brokers.length === 3)
       const topic = { partitions: 1, replicationFactor: 3, configs: {} }
       const refused = await admin.createTopics(
         ['open', 'hidden'].map((name) => ({ name, ...topic })),

@@ -1,8 +1,10 @@
-// The stored fields that 0.8.0 added, from one real broker with its own controller, and from a simulated drill.
+// The stored fields that 0.8.0 added, from one real broker with its own controller, from simulated runs, and from a
+// drill in Docker. The journal of that drill has another path for Docker's socket, and so new hashes.
 //
 // - small-loss: a log lost its last 3 records between two backups.
 // - quiet: kdr protect watched a cluster without writes, which was then lost and rebuilt.
 // - to-time: a restore with --to-time left the last records of its backup behind.
+// - unsearched: a restore of the oldest backup could not search the store for newer ones.
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
@@ -31,6 +33,29 @@ it.each([
   const store = openStore(name)
   const { backups } = await scanBackupStore(store, NO_ABORT)
   expect(await findLossHolds(store, backups, NO_ABORT)).toMatchObject([{ backup, isOpenReset: false }])
+})
+
+it('holds the newer backup that a restore could not search for', async () => {
+  const store = openStore('unsearched')
+  const { backups } = await scanBackupStore(store, NO_ABORT)
+  expect(await findLossHolds(store, backups, NO_ABORT)).toMatchObject([
+    { backup: 'full_backup_20270103_012201', why: expect.stringContaining('may have newer records') },
+  ])
+})
+
+it('reads the topic settings that the plan of a restore does not know', () => {
+  const check = readRun('20270103-012203-restore-backup-f9c0c7').lines.find(
+    (line) => line.type === 'step.settled' && line.step === 'check-target',
+  )
+  expect(check).toMatchObject({ target: { topics: [{ topic: 'orders', unknownConfigs: { 'x.new': '1' } }, {}, {}] } })
+})
+
+it('reads which stopped nodes have no time of their failure', () => {
+  const { broken, lines } = readRun('20270103-024117-complete-loss-1471dc')
+  expect(broken).toBeNull()
+  expect(lines.find(({ type }) => type === 'cluster.sampled')).toMatchObject({
+    untimed: expect.arrayContaining(['every-docker-controller-1', 'every-docker-kafka-1']),
+  })
 })
 
 it('reads how many records a topic has lost', async () => {

@@ -10,7 +10,7 @@ export interface LedgerRecord {
   /** The alias of the cluster that it was sent to. */
   readonly cluster: string
   readonly topic: string
-  /** The record's key, or null if its topic is not compacted. */
+  /** Equal for records that replace each other in a compacted topic. Null in other topics. */
   readonly compactedKey: string | null
   /** An `unanswered` record may or may not be stored. */
   state: 'acknowledged' | 'unanswered' | 'aborted'

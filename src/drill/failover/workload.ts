@@ -78,7 +78,8 @@ export class PairWorkload {
   }
 
   /** Sends `count` records and enters them in the ledger. Throws the client's error. */
-  async #send({ alias, clients }: WorkloadCluster, topic: DrillTopic, count: number, aborts = false): Promise<void> {
+  async #send(cluster: WorkloadCluster, topic: DrillTopic, count: number, aborts = false): Promise<void> {
+    const { alias, clients, prefix } = cluster
     const first = this.#counts.get(topic) ?? 0
     this.#counts.set(topic, first + count)
     const rows = Array.from({ length: count }, (_, at) => {
@@ -88,7 +89,8 @@ export class PairWorkload {
         id: this.ledger.length,
         cluster: alias,
         topic: topic.name,
-        compactedKey: topic.kind === 'compacted' ? key : null,
+        // If the mirror renames topics, each cluster's records have their own log. A group reads the two in any order.
+        compactedKey: topic.kind === 'compacted' ? `${prefix}${key}` : null,
         state: aborts ? 'aborted' : 'unanswered',
       }
       this.ledger.push(record)

@@ -1,7 +1,12 @@
 // The judgement of a failover drill fails for each thing that the drill must prove.
 import { expect, it } from 'vitest'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
-import { type LedgerRecord, type PairDrillFacts, scorePairDrill } from '../../../src/drill/failover/score.ts'
+import {
+  findMissingRecords,
+  type LedgerRecord,
+  type PairDrillFacts,
+  scorePairDrill,
+} from '../../../src/drill/failover/score.ts'
 import { PairWorkload } from '../../../src/drill/failover/workload.ts'
 import type { DrillClients } from '../../../src/ports/drill-clients.ts'
 
@@ -97,3 +102,26 @@ it("names the topics for which the drill's producers never got an acknowledgemen
   expect(load.listUnwrittenTopics(cluster)).toEqual([expect.stringMatching(/-transactional$/)])
   expect(load.listUnwrittenTopics({ ...cluster, alias: 'a' })).toHaveLength(3)
 })
+
+it.each([
+  { prefix: 'a.', isMissing: false },
+  { prefix: '', isMissing: true },
+])(
+  "counts a key's older value after its newer one as a miss only within one log: %j",
+  async ({ prefix, isMissing }) => {
+    let now = 0
+    const sleep = () => new Promise<void>((resolve) => setImmediate(resolve))
+    const load = new PairWorkload({ ...systemClock, sleep, monotonic: () => (now += 1000) })
+    const clients: DrillClients = { send: async () => {}, consume: () => ({ stop: async () => {} }), close: () => {} }
+    for (const cluster of [
+      { alias: 'a', prefix: '', clients },
+      { alias: 'b', prefix, clients },
+    ]) {
+      load.moveTo(cluster)
+      for (const _ of [1, 2]) await sleep()
+      await load.stopWriting()
+    }
+    const listIds = (alias: string) => load.ledger.filter(({ cluster }) => cluster === alias).map(({ id }) => id)
+    expect(findMissingRecords(load.ledger, [...listIds('b'), ...listIds('a')]).length > 0).toBe(isMissing)
+  },
+)

@@ -31,7 +31,9 @@ const isListening = (port: number): Promise<boolean> =>
 export const expectLabRemoved = async ({ folder, home }: RealLab, ports: readonly number[]) => {
   expect(await listLabProcesses(folder)).toEqual([])
   expect(existsSync(home) ? readdirSync(home) : []).toEqual([])
-  for (const port of ports) expect(await isListening(port)).toBe(false)
+  // A killed process loses its command line a moment before the kernel closes its sockets.
+  for (const port of ports)
+    await waitForValue(`port ${port} is closed`, async () => !(await isListening(port)), { timeout: 5000 })
 }
 
 const readNode = async (lab: RealLab, name: string): Promise<ClusterNode> => {

@@ -127,7 +127,8 @@ export const describeAcls = (kafka: LabVersion): void => {
       await waitUntil('three brokers answer', async () =>
         (await admin.ping(bootstrap, newDeadline())).every(({ answer }) => answer === 'ready'),
       )
-      await waitUntil('they are listed', async () => (await admin.topics([], newDeadline())).brokers.length === 3)
+      const countBrokers = async () => (await admin.topics([], newDeadline())).brokers.length
+      await waitUntil('three brokers are listed', async () => (await countBrokers()) === 3)
       const topic = { partitions: 1, replicationFactor: 3, configs: {} }
       const refused = await admin.createTopics(
         ['open', 'hidden'].map((name) => ({ name, ...topic })),

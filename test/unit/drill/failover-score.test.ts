@@ -107,7 +107,7 @@ it.each([
   { prefix: 'a.', isMissing: false },
   { prefix: '', isMissing: true },
 ])(
-  "counts a key's older value after its newer one as a miss only within one log: %j",
+  "accepts a key's old value after its new one only if the mirror renames topics: %j",
   async ({ prefix, isMissing }) => {
     let now = 0
     const sleep = () => new Promise<void>((resolve) => setImmediate(resolve))

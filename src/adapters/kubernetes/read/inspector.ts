@@ -95,7 +95,7 @@ export const explainMissingId = (disks: Known<readonly PodDisk[]>): Known<never>
 const TIMEOUT_SHARES = { settings: 0.5, inspection: 0.75 } as const
 /** How long kdr waits before it asks a kubelet again that did not answer. */
 const KUBELET_BACKOFF_MS = seconds(10)
-/** How long kdr caches the state of intact disks, and the finding that a log has no id. */
+/** How long kdr caches the state of intact disks that are not full, and the finding that a log has no id. */
 const CACHE_TTL_MS = seconds(30)
 const LOG_TAIL_LINES = 2000
 /** How much of the beginning of a log is searched. A broker prints its configuration, with its id, well within this. */

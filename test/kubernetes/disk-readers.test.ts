@@ -1,8 +1,10 @@
 // kdr reads the disks of brokers without a running pod from its own pods, in parallel, and removes the pods that a
 // killed kdr has left. It reads the disk of a running pod from inside.
 import { afterAll, beforeAll, expect, it } from 'vitest'
+import { readClaimSize } from '../../src/adapters/kubernetes/disks/claims.ts'
 import { execInPod } from '../../src/adapters/kubernetes/network/exec.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
+import { MIB } from '../../src/units.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'
 import { makeBusyboxStatefulSet, openTestNamespace, type TestNamespace } from './test-namespace.ts'
 
@@ -137,18 +139,20 @@ it('reads the disk of a crash-looping pod from a second pod', async () => {
   await crashing.close()
 })
 
-it('sees at once that the full disk of a running pod has room again', async () => {
-  const fill = 'echo node.id=1 > /data/meta.properties; cat /dev/zero > /data/filler; sleep 100000'
+/** Starts a pod with a disk of 4 MiB, to which `fillCommand` writes. kdr takes it for the only broker. */
+const startPodWithSmallDisk = async (app: string, fillCommand: string) => {
+  const name = `${app}-0`
+  const script = `echo node.id=1 > /data/meta.properties; ${fillCommand} > /data/filler; sleep 100000`
   await testNamespace.apply({
     apiVersion: 'v1',
     kind: 'Pod',
-    metadata: { name: 'full-0', namespace: NAMESPACE, labels: { app: 'full' } },
+    metadata: { name, namespace: NAMESPACE, labels: { app } },
     spec: {
       containers: [
         {
           name: 'tools',
           image: 'kdr.local/tools:1',
-          command: ['sh', '-c', fill],
+          command: ['sh', '-c', script],
           volumeMounts: [{ name: 'data', mountPath: '/data' }],
         },
       ],
@@ -156,16 +160,39 @@ it('sees at once that the full disk of a running pod has room again', async () =
       terminationGracePeriodSeconds: 1,
     },
   })
-  await testNamespace.ready('full-0')
-  const full = openKubernetes({ ...testNamespace.settings, selectors: { broker: 'app=full' } })
-  const readFreeBytes = async () => {
-    const usable = (await full.members(newDeadline()))[0]?.volumes[0]?.usableBytes
-    return usable?.known === true ? usable.value : null
+  await testNamespace.ready(name)
+  const cluster = openKubernetes({ ...testNamespace.settings, selectors: { broker: `app=${app}` } })
+  return {
+    cluster,
+    readFreeBytes: async () => {
+      const usable = (await cluster.members(newDeadline()))[0]?.volumes[0]?.usableBytes
+      return usable?.known === true ? usable.value : null
+    },
+    makeRoom: () => execInPod(testNamespace.client, name, 'tools', ['rm', '/data/filler'], newDeadline()),
   }
+}
+
+it('sees at once that the full disk of a running pod has room again', async () => {
+  const { cluster, readFreeBytes, makeRoom } = await startPodWithSmallDisk('full', 'cat /dev/zero')
   await waitForValue('the disk is full', async () => (await readFreeBytes()) === 0)
 
-  await execInPod(testNamespace.client, 'full-0', 'tools', ['rm', '/data/filler'], newDeadline())
+  await makeRoom()
   expect(await readFreeBytes()).not.toBe(0)
   await waitForValue('the disk has room', async () => ((await readFreeBytes()) ?? 0) > 0)
-  await full.close()
+  await cluster.close()
+})
+
+it('measures a nearly full disk again when a volume has grown', async () => {
+  const { cluster, readFreeBytes, makeRoom } = await startPodWithSmallDisk('tight', 'head -c 3800000 /dev/zero')
+  const isNearlyFull = async () => ((await readFreeBytes()) ?? Number.POSITIVE_INFINITY) < MIB
+  await waitForValue('the disk is nearly full', isNearlyFull)
+
+  // The lab has no driver that grows volumes. So the test makes the room, and kdr waits for a claim that has its size.
+  await makeRoom()
+  const claim = await readClaimSize(testNamespace.client, 'data-many-0', newDeadline())
+  await cluster.diskSpace?.grow(claim, claim.bytes, newDeadline())
+
+  expect(await isNearlyFull()).toBe(false)
+  await waitForValue('the disk has room', async () => ((await readFreeBytes()) ?? 0) > MIB)
+  await cluster.close()
 })

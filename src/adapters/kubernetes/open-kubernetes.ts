@@ -364,7 +364,7 @@ const createKubeWriter = (
         if (now !== null) throw podChangedError({ name, uid: null }, now)
         return clearLeftoversOnClaims(withDiskPod, entry, signal)
       },
-      grow: (claim, bytes, signal) => growVolumeClaim(client, claim, bytes, signal),
+      grow: (claim, bytes, signal) => growVolumeClaim(client, claim, bytes, signal).finally(inspector.forgetSizes),
     },
     workloads: {
       scale: (workload, replicas, signal) => scaleKubeWorkload(client, workload, replicas, signal),

@@ -113,6 +113,7 @@ const createTtlCache = <T>() => {
       cache.set(key, { value, until: performance.now() + ttlMs })
       return value
     },
+    clear: (): void => cache.clear(),
   }
 }
 
@@ -142,6 +143,8 @@ export interface PodInspector {
   remember(name: string, claims: string, contents: UnmountedDiskContents): void
   /** Returns the replicas that `remember` has cached for a stopped broker, or null if there are no valid ones. */
   replicas(entry: ExpectedPod, claims: string | null): readonly ReplicaOnDisk[] | null
+  /** Forgets the sizes of the disks of running pods, so that the next inspection measures them again. */
+  forgetSizes(): void
 }
 
 /**
@@ -196,7 +199,7 @@ const describeFailure = (error: unknown): string =>
 const createDiskReader = (client: KubeClient) => {
   const cache = createTtlCache<Known<readonly PodDisk[]>>()
   // A server does not lose its data while it runs. So if a later read fails, the last intact result still counts.
-  const lastIntact = new Map<string, Known<readonly PodDisk[]>>()
+  const lastIntact = new Map<string, readonly PodDisk[]>()
 
   // After one refusal, kdr does not try pods/exec again until the next command.
   let execRefusal: Known<never> | null = null
@@ -223,6 +226,10 @@ const createDiskReader = (client: KubeClient) => {
     void unmounted.set(name, { claims, ...contents })
   const replicas = (entry: ExpectedPod, claims: string | null): readonly ReplicaOnDisk[] | null =>
     getUnmounted(entry, claims) === null ? null : (unmounted.get(entry.name)?.replicas ?? null)
+  const forgetSizes = (): void => {
+    cache.clear()
+    for (const [incarnation, disks] of lastIntact) lastIntact.set(incarnation, disks.map(withoutSizes))
+  }
 
   const read = async (
     entry: ExpectedPod,
@@ -255,22 +262,21 @@ const createDiskReader = (client: KubeClient) => {
       if (!areDisksIntact(disks)) return known(disks, source)
       // A full disk is measured at every read, because a recovery or the operator is about to make room on it.
       const isFull = disks.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes))
-      lastIntact.set(incarnation, known(isFull ? disks.map(withoutSizes) : disks, source))
+      lastIntact.set(incarnation, isFull ? disks.map(withoutSizes) : disks)
       return isFull ? known(disks, source) : cache.set(incarnation, known(disks, source), CACHE_TTL_MS)
     } catch (error) {
       if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', source)
-      if (!hasCode(error, 'forbidden'))
-        return cache.set(
-          incarnation,
-          lastIntact.get(incarnation) ?? unknown(describeFailure(error), source),
-          KUBELET_BACKOFF_MS,
-        )
+      if (!hasCode(error, 'forbidden')) {
+        const last = lastIntact.get(incarnation)
+        const fallback = last === undefined ? unknown(describeFailure(error), source) : known(last, source)
+        return cache.set(incarnation, fallback, KUBELET_BACKOFF_MS)
+      }
       execRefusal = unknown(`pods/exec is not permitted: ${errorMessage(error)}`, source)
       return execRefusal
     }
   }
 
-  return { read, getCached, remember, replicas }
+  return { read, getCached, remember, replicas, forgetSizes }
 }
 
 /** Returns a key for one start of a pod. It uses restart counts, because an exited container has no current id. */
@@ -314,6 +320,7 @@ export const openPodInspector = (client: KubeClient, requestTimeout = seconds(4)
     readRoster: createRosterReader(client, Math.ceil(requestTimeout * TIMEOUT_SHARES.settings)),
     remember: diskReader.remember,
     replicas: diskReader.replicas,
+    forgetSizes: diskReader.forgetSizes,
     inspect: async (entry, running, reporting, claims, signal) => {
       const { pod, container, roles } = entry
       const timeout = systemClock.deadline(Math.ceil(requestTimeout * TIMEOUT_SHARES.inspection))

@@ -249,6 +249,11 @@ const injectPartitionFault = async <Target>(
   const listDirs = async ({ target }: FaultCandidate<Target>) => (await platform.listDataDirs?.(target)) ?? []
   const damage = async (owner: FaultCandidate<Target>, how: SegmentDamage) =>
     damageLabSegment(await listDirs(owner), formatPartition(at), how)
+  const setThrottle = async (side: 'leader' | 'follower', id: number, isOn: boolean) => {
+    const [replicasKey, rateKey] = [`${side}.replication.throttled.replicas`, `${side}.replication.throttled.rate`]
+    await kafka.alterConfigs({ type: 'topic', name: topic }, { [replicasKey]: isOn ? `0:${id}` : null }, signal)
+    await kafka.alterConfigs({ type: 'broker', name: String(id) }, { [rateKey]: isOn ? '2000' : null }, signal)
+  }
   const waitForVictim = (isInSync: boolean) => {
     const read = async () =>
       (await kafka.partialMetadata([topic], signal)).rows.find(({ partition }) => partition === 1)
@@ -277,9 +282,9 @@ const injectPartitionFault = async <Target>(
   // The remaining faults keep a follower from catching up. The victim misses some records while it is stopped, and then
   // cannot fetch them, because of a throttle or because the leader's segment is damaged.
   if (fault === 'leave-throttle') {
-    const [replicasKey, rateKey] = ['follower.replication.throttled.replicas', 'follower.replication.throttled.rate']
-    await kafka.alterConfigs({ type: 'topic', name: topic }, { [replicasKey]: `0:${victim.id}` }, signal)
-    await kafka.alterConfigs({ type: 'broker', name: String(victim.id) }, { [rateKey]: '2000' }, signal)
+    await setThrottle('follower', victim.id, true)
+    // With KRaft, a starting broker fetches before it has loaded its own throttle. Until then, the leader limits it.
+    await setThrottle('leader', leader.id, true)
   }
   await applyFaultAction(platform, 'stop', victim.target)
   await waitForVictim(false)
@@ -289,6 +294,7 @@ const injectPartitionFault = async <Target>(
 
   await applyFaultAction(platform, 'start', victim.target)
   await waitForVictim(true)
+  if (fault === 'leave-throttle') await setThrottle('leader', leader.id, false)
   await systemClock.sleep(ISR_SETTLE_MS, signal)
 
   // Repair the leader's segment again, as if the bytes had changed only on their way. The fetcher has given up and does

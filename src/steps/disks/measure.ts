@@ -23,6 +23,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
 import { listNodeVolumes } from '../nodes.ts'
+import { surveyUntil } from '../polling.ts'
 
 /** The step that deletes the files which Kafka has marked for deletion (see delete-leftovers.ts), and its result. */
 export interface LeftoverDeletion {
@@ -247,6 +248,9 @@ export interface DiskStepInputs extends DiskOwnerInputs {
  */
 type MeasurePurpose = 'required' | 'if-needed' | 'among-several'
 
+/** How long kdr waits for a starting broker to serve or to crash, before it says that it sees no full disk. */
+const START_TIMEOUT_MS = minutes(1)
+
 /** Builds the step that measures the broker's disks and finds what fills them. */
 export const measureBrokerDisk = (
   { from: owner, diskUsed }: DiskStepInputs,
@@ -260,8 +264,17 @@ export const measureBrokerDisk = (
     aspects: ['members', 'signals'],
     budget: { expected: seconds(5) },
     resolve: async (world) => {
-      const now = await world.survey()
       const { broker, member } = owner.value()
+      // While a crashing pod starts again, kdr may see neither its disk nor why it crashed. The next crash shows it.
+      const isUndecided = (survey: Survey) =>
+        purpose === 'required' &&
+        hasFacts(survey, 'members', 'brokers') &&
+        getBrokerStatus(survey, broker).status === 'starting' &&
+        !needsDiskSpace(survey, broker, diskUsed)
+      const now = await surveyUntil(world, (survey) => !isUndecided(survey), {
+        timeout: START_TIMEOUT_MS,
+        onWait: () => world.reportProgress({ detail: `waiting to see whether ${member} starts` }),
+      })
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
       if (purpose !== 'among-several' && !isBack && !needsDiskSpace(now, broker, diskUsed))

@@ -5,7 +5,7 @@ import { startSimNode } from '../../../src/adapters/simulated/lifecycle.ts'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { isKnownAs, known } from '../../../src/model/known.ts'
+import { isKnownAs, known, unknown } from '../../../src/model/known.ts'
 import { findBrokerNode, STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
 import { diskFullScenario } from '../../../src/scenarios/disk-full/index.ts'
@@ -231,6 +231,26 @@ describe('the recovery from a full disk', () => {
       hint: expect.stringMatching(/grow the disk.*retention/),
     })
     expect(done(simulation)).toEqual([])
+  })
+
+  it('waits for the next crash of a broker that is starting again, if it cannot measure its disk', async () => {
+    const simulation = await full()
+    const { state, ports } = simulation
+    const { members } = ports.platform
+    const node = getSimNode(state, 'kafka2')
+    const unread = unknown('no answer in time', 'test')
+    let hasCrashed = false
+    const hideSizes: typeof members = async (signal) => {
+      hasCrashed ||= node.state === 'stopped'
+      return (await members(signal)).map((each) =>
+        hasCrashed ? each : { ...each, volumes: each.volumes.map((volume) => ({ ...volume, usableBytes: unread })) },
+      )
+    }
+    Object.assign(ports.platform, { members: hideSizes })
+    startSimNode(state, node)
+
+    const result = await executeRun(composeRun(simulation, { scenario }).deps)
+    expect(result.outcome, result.why).toBe('recovered')
   })
 
   it('refuses a broker that has failed for another reason', async () => {

@@ -1,5 +1,5 @@
 // Stuck partitions on real brokers: the diagnosis names each cause, and the command that it advises repairs it.
-import { existsSync, writeFileSync } from 'node:fs'
+import { appendFileSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { PartitionFault } from '../../src/ports/faults.ts'
@@ -22,6 +22,9 @@ const CASES: readonly (readonly [PartitionFault, RegExp, readonly string[]])[] =
   ['fail-follower', /marked the partition as failed/, ['fetch-again']],
 ]
 
+/** The size at which Kafka keeps an open time index: 10 MiB, rounded down to entries of 12 bytes. */
+const OPEN_TIME_INDEX_BYTES = 10_485_756
+
 describe.each(['3.5', '4'])('the recovery of stuck partitions on Kafka %s', (kafka) => {
   const name = `stuck${kafka.replace('.', '')}`
   let lab: ProcessLab
@@ -37,11 +40,11 @@ describe.each(['3.5', '4'])('the recovery of stuck partitions on Kafka %s', (kaf
     return checks.find(({ id }) => id === 'throttles')
   }
   /** What a read_committed consumer gets. */
-  const countReadable = async (topic: string) => {
+  const countReadable = async (topic: string, partition = 0) => {
     let [count, offset] = [0, 0n]
     for (;;) {
       const options = { maxBytes: 4_000_000, maxWait: 100 }
-      const { records, next } = await lab.clients.kafka.fetch({ topic, partition: 0 }, offset, options, newDeadline())
+      const { records, next } = await lab.clients.kafka.fetch({ topic, partition }, offset, options, newDeadline())
       if (next === offset) return count
       count += records.length
       offset = next
@@ -74,6 +77,37 @@ describe.each(['3.5', '4'])('the recovery of stuck partitions on Kafka %s', (kaf
     else expect(await countReadable(topic)).toBe(fault === 'leave-throttle' ? 20 : 5)
     if (fault === 'leave-throttle') expect(await readThrottleCheck()).toMatchObject({ result: 'PASS' })
     expect((await diagnose()).verdict).toBe('healthy')
+  })
+
+  it('fetches a copy again whose time index was left open, so that the follower cannot append', async () => {
+    const topic = 'open-index'
+    await lab.clients.kafka.createTopics(
+      [{ name: topic, partitions: 3, replicationFactor: 3, configs: {} }],
+      newDeadline(),
+    )
+    // A follower cuts off its log only after a change of the leader.
+    const { partition } = await waitUntil('broker 3 leads a partition', async () =>
+      (await lab.clients.rows()).find((row) => row.topic === topic && row.leader === 3),
+    )
+    const write = () =>
+      lab.clients.kafka.append({ topic, partition }, [{ key: null, value: Buffer.from('kept') }], newDeadline())
+    const segment = join(getSandboxLabs(lab.sandbox), name, 'kafka3', 'data', `${topic}-${partition}`, '0'.repeat(20))
+    await waitUntil('the first record is written', () => write().then(() => true))
+    expectExit(await lab.sandbox.kdr(['lab', 'break', 'stop-broker', '--broker', '3', '--name', name]), 0)
+
+    // The copy gets a record that no other broker has. After cutting that off, the follower overflows its index.
+    const batch = readFileSync(`${segment}.log`)
+    batch.writeBigInt64BE(1n)
+    appendFileSync(`${segment}.log`, batch)
+    truncateSync(`${segment}.timeindex`, OPEN_TIME_INDEX_BYTES)
+    await waitUntil('the second record is written', () => write().then(() => true))
+
+    const flags = ['--cluster', name, '--output', 'ndjson', ...grantRecovery(name, 'delete')]
+    const result = await lab.sandbox.kdr(['recover', 'single-broker', ...flags])
+    expect(flattenOutput(result)).toContain('BufferOverflowException')
+    expect(listIntentKeys(expectRecovered(result))).toContainEqual(expect.stringMatching(/^fetch-again/))
+    expect(areAllInSync(await lab.clients.rows())).toBe(true)
+    expect(await countReadable(topic, partition)).toBe(2)
   })
 
   // With KRaft, the broker sets such a folder aside itself.

@@ -113,7 +113,6 @@ const createTtlCache = <T>() => {
       cache.set(key, { value, until: performance.now() + ttlMs })
       return value
     },
-    clear: (): void => cache.clear(),
   }
 }
 
@@ -197,7 +196,7 @@ const describeFailure = (error: unknown): string =>
  * The cache is keyed by the pod's incarnation, which identifies one start of its container.
  */
 const createDiskReader = (client: KubeClient) => {
-  const cache = createTtlCache<Known<readonly PodDisk[]>>()
+  let currentCache = createTtlCache<Known<readonly PodDisk[]>>()
   // A server does not lose its data while it runs. So if a later read fails, the last intact result still counts.
   const lastIntact = new Map<string, readonly PodDisk[]>()
 
@@ -205,7 +204,8 @@ const createDiskReader = (client: KubeClient) => {
   let execRefusal: Known<never> | null = null
   // The disks of stopped nodes, by node name. kdr has read them in a temporary pod, and passed them to `remember`.
   const unmounted = new Map<string, UnmountedDiskContents & { readonly claims: string }>()
-  const getCached = ({ pod }: ExpectedPod): Known<readonly PodDisk[]> | null => cache.get(getPodIncarnation(pod) ?? '')
+  const getCached = ({ pod }: ExpectedPod): Known<readonly PodDisk[]> | null =>
+    currentCache.get(getPodIncarnation(pod) ?? '')
 
   /** Returns the remembered disks of a stopped node. It forgets them once the node runs, or its claims have changed. */
   const getUnmounted = (entry: ExpectedPod, claimsFingerprint: string | null): Known<readonly PodDisk[]> | null => {
@@ -227,7 +227,7 @@ const createDiskReader = (client: KubeClient) => {
   const replicas = (entry: ExpectedPod, claims: string | null): readonly ReplicaOnDisk[] | null =>
     getUnmounted(entry, claims) === null ? null : (unmounted.get(entry.name)?.replicas ?? null)
   const forgetSizes = (): void => {
-    cache.clear()
+    currentCache = createTtlCache()
     for (const [incarnation, disks] of lastIntact) lastIntact.set(incarnation, disks.map(withoutSizes))
   }
 
@@ -249,6 +249,8 @@ const createDiskReader = (client: KubeClient) => {
     const cached = getCached(entry) ?? execRefusal
     if (cached !== null) return cached
 
+    // A read that began before `forgetSizes` must not put its sizes into the new cache.
+    const cache = currentCache
     try {
       const result = await execInPod(client, entry.name, entry.container.name, buildDiskCommand(paths), signals.signal)
       const disks = parseDiskScriptOutput(result)

@@ -9,6 +9,7 @@ import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { isTopicTiered } from '../../judgement/loss/tiering.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
+import { isMeasured, listVolumeSizes } from '../../judgement/survey-views.ts'
 import { kdr } from '../../model/advice.ts'
 import { rankTopicsBySize, sumTopicSizes, type TopicSize } from '../../model/disk-usage.ts'
 import { isDiskFull } from '../../model/disks.ts'
@@ -16,7 +17,7 @@ import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { formatAlterConfigCommand } from '../../model/kafka-tools.ts'
 import { type Known, toKnown, unknown, valueForDisplay } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -248,8 +249,15 @@ export interface DiskStepInputs extends DiskOwnerInputs {
  */
 type MeasurePurpose = 'required' | 'if-needed' | 'among-several'
 
-/** How long kdr waits for a starting broker to serve or to crash, before it says that it sees no full disk. */
+/** How long kdr waits for a starting broker to serve or to crash, if it cannot measure the disk. */
 const START_TIMEOUT_MS = minutes(1)
+
+/** While a crashing pod starts again, kdr may see neither its disk nor why it crashed. The next crash shows why. */
+const mayHideFullDisk = (now: Survey, broker: number, diskUsed: number): boolean =>
+  hasFacts(now, 'members', 'brokers') &&
+  ['starting', 'unknown'].includes(getBrokerStatus(now, broker).status) &&
+  !listVolumeSizes(findBrokerNode(now, broker)).some(isMeasured) &&
+  !needsDiskSpace(now, broker, diskUsed)
 
 /** Builds the step that measures the broker's disks and finds what fills them. */
 export const measureBrokerDisk = (
@@ -265,19 +273,17 @@ export const measureBrokerDisk = (
     budget: { expected: seconds(5) },
     resolve: async (world) => {
       const { broker, member } = owner.value()
-      // While a crashing pod starts again, kdr may see neither its disk nor why it crashed. The next crash shows it.
-      const isUndecided = (survey: Survey) =>
-        purpose === 'required' &&
-        hasFacts(survey, 'members', 'brokers') &&
-        getBrokerStatus(survey, broker).status === 'starting' &&
-        !needsDiskSpace(survey, broker, diskUsed)
-      const now = await surveyUntil(world, (survey) => !isUndecided(survey), {
+      const isUnclear = (survey: Survey) => purpose !== 'among-several' && mayHideFullDisk(survey, broker, diskUsed)
+      const now = await surveyUntil(world, (survey) => !isUnclear(survey), {
         timeout: START_TIMEOUT_MS,
         onWait: () => world.reportProgress({ detail: `waiting to see whether ${member} starts` }),
       })
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
-      const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
-      if (purpose !== 'among-several' && !isBack && !needsDiskSpace(now, broker, diskUsed))
+      const { status } = getBrokerStatus(now, broker)
+      const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(status)
+      // A dry run cannot wait, and precedes every run without a terminal. So a start without an outcome is no refusal.
+      const mayBeFull = needsDiskSpace(now, broker, diskUsed) || (status === 'starting' && isUnclear(now))
+      if (purpose !== 'among-several' && !isBack && !mayBeFull)
         return {
           blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`,
           hint: kdr('diagnose'),

@@ -233,7 +233,11 @@ describe('the recovery from a full disk', () => {
     expect(done(simulation)).toEqual([])
   })
 
-  it('waits for the next crash of a broker that is starting again, if it cannot measure its disk', async () => {
+  it.each([
+    ['at a terminal', {}],
+    ['with --if-needed', { ifNeeded: true }],
+    ['without a terminal', { approver: makeGrantApprover('simulated', 'restart', 'change', 'stop', 'delete') }],
+  ])('waits %s for the next crash of a starting broker whose disk it cannot measure', async (_, given) => {
     const simulation = await full()
     const { state, ports } = simulation
     const { members } = ports.platform
@@ -249,7 +253,7 @@ describe('the recovery from a full disk', () => {
     Object.assign(ports.platform, { members: hideSizes })
     startSimNode(state, node)
 
-    const result = await executeRun(composeRun(simulation, { scenario }).deps)
+    const result = await executeRun(composeRun(simulation, { scenario, broker: 2, ...given }).deps)
     expect(result.outcome, result.why).toBe('recovered')
   })
 

@@ -69,7 +69,7 @@ const DAMAGE_PATTERN = /^(?:CorruptRecord|InvalidRecord|BufferUnderflow|Zip)Exce
 /**
  * Matches the errors of a follower's append that come from its own copy: from its offsets, indexes or producer state.
  * Fetching the copy again repairs these. A fetcher also fails when the broker lacks memory, a disk or the newest
- * metadata, and a new copy would not repair that. The buffer that overflows is an index file without a free entry.
+ * metadata, and a new copy would not repair that. `BufferOverflow` means that an index file has no free entry.
  */
 const OWN_COPY_ERROR_PATTERN = new RegExp(
   '^(?:(?:OffsetsOutOfOrder|UnexpectedAppendOffset|InvalidOffset|OffsetOutOfRange|\\w+OffsetOverflow|CorruptIndex|' +

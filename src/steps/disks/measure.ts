@@ -274,6 +274,7 @@ export const measureBrokerDisk = (
     resolve: async (world) => {
       const { broker, member } = owner.value()
       const isUnclear = (survey: Survey) => purpose !== 'among-several' && mayHideFullDisk(survey, broker, diskUsed)
+      const waitEndsAt = world.clock.monotonic() + START_TIMEOUT_MS
       const now = await surveyUntil(world, (survey) => !isUnclear(survey), {
         timeout: START_TIMEOUT_MS,
         onWait: () => world.reportProgress({ detail: `waiting to see whether ${member} starts` }),
@@ -281,9 +282,9 @@ export const measureBrokerDisk = (
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const { status } = getBrokerStatus(now, broker)
       const isBack = purpose === 'if-needed' && ['up', 'starting'].includes(status)
-      // A dry run cannot wait, and precedes every run without a terminal. So a start without an outcome is no refusal.
-      const mayBeFull = needsDiskSpace(now, broker, diskUsed) || (status === 'starting' && isUnclear(now))
-      if (purpose !== 'among-several' && !isBack && !mayBeFull)
+      // A dry run cannot wait, so it leaves the refusal to the real run. A slow start is no reason to grow a volume.
+      const isWaitCutShort = status === 'starting' && isUnclear(now) && world.clock.monotonic() < waitEndsAt
+      if (purpose !== 'among-several' && !isBack && !isWaitCutShort && !needsDiskSpace(now, broker, diskUsed))
         return {
           blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`,
           hint: kdr('diagnose'),

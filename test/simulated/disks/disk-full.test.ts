@@ -257,6 +257,27 @@ describe('the recovery from a full disk', () => {
     expect(result.outcome, result.why).toBe('recovered')
   })
 
+  it('refuses a broker that is still starting after the wait, although it cannot measure its disk', async () => {
+    const simulation = openSimulation()
+    const { state, ports } = simulation
+    await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)
+    await simulation.clock.sleep(30_000)
+    const { members } = ports.platform
+    const usableBytes = unknown('no answer in time', 'test')
+    const hideSizes: typeof members = async (signal) =>
+      (await members(signal)).map((each) => ({
+        ...each,
+        volumes: each.volumes.map((one) => ({ ...one, usableBytes })),
+      }))
+    Object.assign(ports.platform, { members: hideSizes })
+    Object.assign(state.hooks, { startDelay: () => 100_000 })
+    startSimNode(state, getSimNode(state, 'kafka2'))
+
+    const result = await executeRun(composeRun(simulation, { scenario, broker: 2 }).deps)
+    expect(result).toMatchObject({ outcome: 'refused', why: expect.stringContaining('no full disk was seen') })
+    expect(done(simulation)).toEqual([])
+  })
+
   it('refuses a broker that has failed for another reason', async () => {
     const simulation = openSimulation()
     await simulation.faults.inject('kill-broker', { broker: 2 }, NO_ABORT)

@@ -67,7 +67,10 @@ const samples = {
   '0.1.0': unpackReleasedSamples('0.1.0'),
   '7d68559': unpackReleasedSamples('7d68559'),
   '0.6.0': unpackReleasedSamples('0.6.0'),
+  '0.8.0': unpackReleasedSamples('0.8.0'),
 }
+/** The releases whose sample is an encrypted store of `kdr protect`. */
+const PROTECTED = ['0.6.0', '0.8.0'] as const
 const SHOP = ['shop.customers', 'shop.orders']
 
 let lab: ProcessLab
@@ -91,8 +94,8 @@ const deleteRestoredTopics = async (): Promise<void> => {
   await waitUntil('the topics are gone', async () => (await restored()).length === 0)
 }
 
-it('restores exactly the records and offsets of the encrypted store that kdr protect 0.6.0 wrote', async () => {
-  const { folder } = samples['0.6.0']
+it.each(PROTECTED)('restores exactly the records and offsets that kdr protect %s has encrypted', async (release) => {
+  const { folder } = samples[release]
   await deleteRestoredTopics()
   const config = path.join(folder, 'kdr.yaml')
   writeFileSync(config, 'backup: { encryption: { passphrase: { env: SAMPLE_PASSPHRASE } } }\n')

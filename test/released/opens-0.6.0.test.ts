@@ -15,7 +15,6 @@ import { formatFollowUp } from '../../src/model/verdict.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { KILLS_ALL } from '../helpers/repetitions.ts'
 import {
   APP_ACLS,
   composeTopicAbandon,
@@ -29,7 +28,7 @@ import { openPair } from '../simulated/failover-setup.ts'
 import { composeRun, openSimulation } from '../simulated/harness.ts'
 import { composeRestore, dumpAllPartitions } from '../simulated/restore-setup.ts'
 import type { Simulation } from '../simulated/simulation.ts'
-import { readRecordedRun } from './recorded-runs.ts'
+import { readRecordedCuts } from './recorded-runs.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
 import { testProtectedStore } from './samples.suite.ts'
 
@@ -55,16 +54,6 @@ describe('the store of kdr protect', () => {
 
 const RESUME = { approver: createDrillApprover(true), pace: { poll: seconds(2), heartbeat: seconds(60) } }
 
-/** Of several cuts with one name, such as the writes of a load, the usual run takes the middle one. */
-const openRecordedRun = (id: string, usualCuts: readonly string[]) => {
-  const { cuts, ...recorded } = readRecordedRun(at('open', id))
-  const findMiddleCut = (name: string) => {
-    const named = cuts.filter((cut) => cut.name === name)
-    return named[Math.floor(named.length / 2)] ?? expect.fail(`the run has no cut "${name}"`)
-  }
-  return { ...recorded, cuts: KILLS_ALL ? cuts : usualCuts.map(findMiddleCut) }
-}
-
 const expectOpenForClients = async ({ state, ports }: Simulation): Promise<void> => {
   const [billing] = await ports.backup.groupOffsets(['billing'], NO_ABORT)
   expect(billing?.offsets.map(({ offset }) => offset)).toEqual([55n, 56n, 57n])
@@ -73,7 +62,7 @@ const expectOpenForClients = async ({ state, ports }: Simulation): Promise<void>
 }
 
 describe('a restore with --to-time, of a chain whose timestamps are not in order', () => {
-  const { run, cuts, replay } = openRecordedRun('restore-to-time', [
+  const { run, cuts, replay } = readRecordedCuts(at('open/restore-to-time'), [
     'step.intent load-data',
     'produceRaw in load-data',
     'step.intent commit-groups',
@@ -97,7 +86,7 @@ describe('a restore with --to-time, of a chain whose timestamps are not in order
 })
 
 describe('a rebuild with applications, a fence and --first', () => {
-  const { run, cuts, replay } = openRecordedRun('rebuild', [
+  const { run, cuts, replay } = readRecordedCuts(at('open/rebuild'), [
     'deploy in apply-deployment',
     'produceRaw in first-load-data[1]',
     'produceRaw in load-data',
@@ -127,7 +116,7 @@ describe('a rebuild with applications, a fence and --first', () => {
 })
 
 describe('a failover', () => {
-  const { run, cuts, replay } = openRecordedRun('failover', [
+  const { run, cuts, replay } = readRecordedCuts(at('open/failover'), [
     'hold in stop-mirror',
     'commitOffsets in set-groups',
     'append in switch-active',
@@ -155,7 +144,7 @@ describe('a failover', () => {
 })
 
 describe('an abandon that deletes the topics of a rebuild, to which a client has written', () => {
-  const { run, cuts, replay } = openRecordedRun('abandon', [
+  const { run, cuts, replay } = readRecordedCuts(at('open/abandon'), [
     'step.intent abandon-save-topics',
     'deleteTopics in abandon-delete-topics',
     'step.intent abandon-close-run',

@@ -2,6 +2,7 @@
 // the cluster and the backup store. No step of this kdr takes part, so the replay leaves what that release left.
 import { existsSync, mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
+import { expect } from 'vitest'
 import type { SimCluster } from '../../src/adapters/simulated/cluster.ts'
 import { createFileRunStore, installJournal } from '../../src/adapters/system/run-store.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
@@ -10,6 +11,7 @@ import type { JournalLine } from '../../src/engine/journal.ts'
 import type { RunStore } from '../../src/ports/run-store.ts'
 import { parseInstant, seconds } from '../../src/units.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
+import { KILLS_ALL } from '../helpers/repetitions.ts'
 import { readLines, readRecordedWrites } from './samples.suite.ts'
 
 /** A simulated incident as it was before the recorded run began. */
@@ -116,5 +118,19 @@ export const readRecordedRun = (folder: string) => {
   }
 
   const cuts: readonly Cut[] = [...afterLines, ...afterWrites]
-  return { run: readRunId(journal), cuts, replay }
+  const end: Cut = { lines: lines.length, calls: calls.length, name: describeLine(lines.length) }
+  return { run: readRunId(journal), cuts, end, replay }
+}
+
+/**
+ * Reads a run with only the named cuts, or with all of them under KDR_KILLS=all. Of several cuts with one name, such as
+ * the writes of a load, it takes the middle one.
+ */
+export const readRecordedCuts = (folder: string, usualCuts: readonly string[]) => {
+  const { cuts, ...recorded } = readRecordedRun(folder)
+  const findMiddleCut = (name: string) => {
+    const named = cuts.filter((cut) => cut.name === name)
+    return named[Math.floor(named.length / 2)] ?? expect.fail(`the run has no cut "${name}"`)
+  }
+  return { ...recorded, cuts: KILLS_ALL ? cuts : usualCuts.map(findMiddleCut) }
 }

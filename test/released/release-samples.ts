@@ -23,6 +23,7 @@ const SAMPLE_FOLDERS = {
   '0.6.0-new-formats': '0.6.0',
   '0.7.0': '21d41e3',
   '0.7.0-new-formats': '0.7.0',
+  '0.8.0': 'b738e50',
   '0.8.0-new-formats': '0.8.0',
 } as const
 

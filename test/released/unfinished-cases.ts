@@ -1,12 +1,16 @@
-// The simulated incidents in which 0.4.0 and 0.5.0 wrote the journals of their samples.
+// The simulated incidents in which 0.4.0, 0.5.0 and 0.8.0 wrote the journals of their samples.
 import type { RestoreOptions } from '../../src/backup/restore/options.ts'
 import { ALLOW_EVERYONE_KEY } from '../../src/model/contents.ts'
 import { seconds } from '../../src/units.ts'
+import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { registerSampleSchemas } from '../helpers/sample-schemas.ts'
 import { parseAcl } from '../simulated/authorizer.ts'
+import { APPLICATIONS, type CompleteLossSetup } from '../simulated/complete-loss-setup.ts'
 import { getDisasters } from '../simulated/disasters.ts'
 import { openSimulation } from '../simulated/harness.ts'
-import { SOURCE_TOPICS } from '../simulated/restore-setup.ts'
+import { exportManifestFile, REGISTRY_URLS } from '../simulated/registry-setup.ts'
+import { backUpSimulation, dumpAllPartitions, openSourceCluster, SOURCE_TOPICS } from '../simulated/restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulated/simulation.ts'
 
 const APPLICATION_ACLS = [parseAcl('ALLOW User:app ALL TOPIC *')]
@@ -95,3 +99,27 @@ export const BROKER_START_CASES = [
     open: openOutage({ mode: 'kraft', set: true }, ({ faults }) => faults.inject('scale-to-zero', {}, NO_ABORT)),
   },
 ]
+
+/** The id of the one schema that was registered after the backup of `openLossWithRegistry`. */
+export const NEWER_SCHEMA_ID = 13
+
+/** A lost cluster with two registries. Its backup has the sample schemas. */
+export const openLossWithRegistry = async (): Promise<CompleteLossSetup> => {
+  const topics = [...SOURCE_TOPICS, { name: '__kdr_orders', partitions: 3 }]
+  const simulation = await openSourceCluster({ mode: 'kraft', registries: 2, applications: APPLICATIONS, topics })
+  const [url] = REGISTRY_URLS
+  const { registry, probe } = simulation.write
+  await registerSampleSchemas(registry, probe, url, NO_ABORT)
+
+  const store = createMemoryStore()
+  const { manifest } = await exportManifestFile(simulation)
+  const name = await backUpSimulation(simulation, store, 'full', [], null, manifest)
+  const before = await dumpAllPartitions(simulation)
+
+  const newer = { subject: 'newer', version: 1, id: NEWER_SCHEMA_ID, deleted: false, references: [] }
+  await registry.setMode(url, newer.subject, 'IMPORT', NO_ABORT)
+  await registry.importVersion(url, { ...newer, type: 'AVRO', schema: '"string"' }, NO_ABORT)
+  getDisasters(simulation).loseEverything()
+  await simulation.clock.sleep(seconds(30))
+  return { simulation, store, name, before }
+}

@@ -102,8 +102,11 @@ export const isCanarySubject = ({ subject }: { readonly subject: string }): bool
 /** A subject of kdr's own, whose versions keep the registry's id counter above the ids of lost schemas. */
 export const RESERVED_IDS_SUBJECT = '__kdr_reserved_ids'
 
+export const isIdPlaceholder = (version: { readonly subject: string }): boolean =>
+  toPlainSubject(version) === RESERVED_IDS_SUBJECT
+
 export const isOwnSubject = (version: { readonly subject: string }): boolean =>
-  isCanarySubject(version) || toPlainSubject(version) === RESERVED_IDS_SUBJECT
+  isCanarySubject(version) || isIdPlaceholder(version)
 
 /** `orders-value 3 (id 17)`, in the words of an operator. */
 export const describeSchemaVersion = ({

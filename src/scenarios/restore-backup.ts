@@ -39,6 +39,7 @@ import { checkRestorePermissions, restoreAcls } from '../steps/restore/permissio
 import { checkRestoreTarget, chooseBackupChain } from '../steps/restore/plan.ts'
 import { listPlannedTopics } from '../steps/restore/plan-views.ts'
 import { restoreQuotas } from '../steps/restore/quotas.ts'
+import { planSchemaIdSkip } from '../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../steps/restore/schemas.ts'
 import { forEachFirstStage, planStages } from '../steps/restore/stages.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../steps/restore/topic-configs.ts'
@@ -143,6 +144,7 @@ const wireRestore = (
   const stages = planStages(guarded, { order, clients })
   const { main } = stages
   const quotas = restoreQuotas(guarded)
+  const schemaIds = planSchemaIdSkip(restore)
 
   // The main stage has no verification of its own. The final verification covers it, and then all planned topics count
   // as verified.
@@ -153,7 +155,7 @@ const wireRestore = (
 
   const tasks = {
     chooseBackup: chosenBackup.step,
-    checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore)],
+    checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
     findClients: clients.step,
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
@@ -176,6 +178,7 @@ const wireRestore = (
       loadRecords(stage),
       compareRestoredRecords(stage),
       restoreTopicConfigs(stage),
+      schemaIds.skip(stage),
       restoreUnknownConfigs(stage),
       stage.groups.step,
       commitGroupOffsets(stage.groups, stage),
@@ -187,7 +190,7 @@ const wireRestore = (
     compareRecords: compareRestoredRecords(main),
 
     restoreTopicSettings: restoresData(restore)
-      ? [restoreTopicConfigs(main), restoreUnknownConfigs(main)]
+      ? [restoreTopicConfigs(main), schemaIds.skip(main), restoreUnknownConfigs(main)]
       : [...restoreLiveSettings(restore), restoreUnknownConfigs(restore)],
     restoreGroupOffsets: [main.groups.step, commitGroupOffsets(main.groups)],
     restoreOwnQuotas: quotas.afterLoad,

@@ -84,7 +84,7 @@ export const exportSchemas = async (
   if (served !== null && onlyInMemory.length > 0)
     records = [
       ...records,
-      ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), { savedWins: true }).records,
+      ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), { savedWins: true, isCurrent: true }).records,
     ]
   const { versions, configs, modes } = replaySchemaRecords(records)
 

@@ -9,11 +9,18 @@ import type { JournalLine } from '../../engine/journal.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
 import { listOpenings } from '../../engine/run-state.ts'
 import { RECORD_OPTIONS, type RecordOptionName } from '../../model/restore-flags.ts'
+import type { SchemaIdsInUse } from '../../model/schemas/merge.ts'
 import type { OpenedNames } from '../../model/verdict.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_STEP_ID, type RestoreOptions } from './options.ts'
 import type { RestorePlan } from './plan.ts'
-import { LOAD_STEP_ID, NOTE_TOPIC_IDS_STEP_ID, PRESERVE_OFFSETS_STEP_ID, type StageIdPrefix } from './step-ids.ts'
+import {
+  LOAD_STEP_ID,
+  NOTE_SCHEMA_IDS_STEP_ID,
+  NOTE_TOPIC_IDS_STEP_ID,
+  PRESERVE_OFFSETS_STEP_ID,
+  type StageIdPrefix,
+} from './step-ids.ts'
 
 /** The scenarios whose runs load records. */
 export const RESTORE_KINDS = ['complete-loss', 'restore-backup', 'topic'] as const
@@ -75,6 +82,8 @@ export interface RestoreRun {
   /** These two are null until the run has decided them. */
   readonly chosen: ChosenBackup | null
   readonly plan: RestorePlan | null
+  /** Null unless the run has noted that it takes the topic of the Schema Registry back in time. */
+  readonly schemaIds: SchemaIdsInUse | null
   readonly topics: ReadonlyMap<string, RunTopic>
   /** The topics on which another restore has worked since, each with the id of that run. `topics` lacks them. */
   readonly takenOver: ReadonlyMap<string, string>
@@ -278,6 +287,7 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
 
   const plan = findDecision<RestorePlan>(lines, ['check-target', 'plan-topic'], ['topics', 'partitions'])
   const chosen = findDecision<ChosenBackup>(lines, ['choose-backup'], ['archives'])
+  const schemaIds = findDecision<{ ids: SchemaIdsInUse | null } | undefined>(lines, [NOTE_SCHEMA_IDS_STEP_ID], [])
   const digests = (chosen?.archives ?? []).slice(-1).map(({ sha256 }) => sha256)
   const { topics, incarnations } = replayTopics(lines, plan ?? { topics: [], partitions: [] })
   const all = [...topics.values()]
@@ -295,6 +305,7 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
     chosen,
     incarnations,
     plan,
+    schemaIds: schemaIds?.ids ?? null,
     topics,
     takenOver: new Map(),
     opened: {

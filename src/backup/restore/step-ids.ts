@@ -2,6 +2,7 @@
 // configuration refer to them, so they must not change.
 
 export const LOAD_STEP_ID = 'load-data'
+export const NOTE_SCHEMA_IDS_STEP_ID = 'note-schema-ids'
 export const NOTE_TOPIC_IDS_STEP_ID = 'note-topic-ids'
 export const PRESERVE_OFFSETS_STEP_ID = 'preserve-offsets'
 

@@ -7,9 +7,12 @@
 // 2. Choose the saved versions to restore. One that clashes is left out (withheld), unless `savedWins` is set.
 // 3. Give new version numbers to live versions that are in the way, and new ids to those that lost a clash.
 // 4. Raise the id counter with a placeholder, so that new schemas do not get ids that old records have.
+//
+// `planIdSkip` does only the last of these, for a topic that has gone back in time.
 import { groupBy, unique } from '../../collections.ts'
 import {
   getSubjectContext,
+  isIdPlaceholder,
   isOwnSubject,
   qualifyReference,
   RESERVED_IDS_SUBJECT,
@@ -54,6 +57,35 @@ export const buildIdPlaceholder = (context: string, id: number): SchemaVersion =
   schema: JSON.stringify({ type: 'fixed', name: `KdrReservedId${id}`, size: 2 ** 24 }),
   references: [],
 })
+
+const listContexts = (versions: readonly SchemaVersion[]): readonly string[] =>
+  unique(['', ...versions.map(({ subject }) => getSubjectContext(subject))])
+
+/** Returns the id of the highest placeholder in a context, or 0. */
+const findPlaceholderId = (versions: readonly SchemaVersion[], context: string): number =>
+  findHighestId(versions.filter(isIdPlaceholder), context)
+
+/** The registry's topic, and the highest id that the registry is known to have given out. */
+export interface SchemaIdsInUse {
+  readonly topic: string
+  readonly highestId: number
+}
+
+/**
+ * Plans the placeholders that raise the id counter of every context far above `highestId`. They get no tombstone,
+ * because compaction would then take the counter back. Planning again on the result adds nothing.
+ */
+export const planIdSkip = (liveRecords: readonly SchemaRecord[], highestId: number) => {
+  const state = new SchemasTopicState(liveRecords)
+  const { versions } = state.toSchemaSet()
+  const existingId = findPlaceholderId(versions, '')
+  if (existingId >= highestId + RESERVED_IDS) return { records: [], nextId: existingId + 1 }
+
+  const id = Math.max(highestId, state.findHighestId()) + RESERVED_IDS
+  // The default context comes last, so that its placeholder proves the others.
+  const contexts = listContexts(versions).toReversed()
+  return { records: contexts.map((context) => encodeSchemaRecord(buildIdPlaceholder(context, id))), nextId: id + 1 }
+}
 
 const isSameText = (a: SchemaVersion, b: SchemaVersion) => a.schema === b.schema || digestSchema(a) === digestSchema(b)
 const isSame = (a: SchemaVersion, b?: SchemaVersion) => a.id === b?.id && isSameText(a, b)
@@ -190,12 +222,12 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
 /**
  * Plans the merge, as the top of this file describes. `highestLost` is the highest id that records use without a
  * schema. With `savedWins`, a clashing id gets its saved meaning back. Otherwise such versions, and those that refer to
- * them, are `withheld`.
+ * them, are `withheld`. `isCurrent` says that no schema was registered after the saved ones.
  */
 export const planSchemaMerge = (
   liveRecords: readonly SchemaRecord[],
   savedRecords: readonly SchemaRecord[],
-  { highestLost = 0, savedWins = false } = {},
+  { highestLost = 0, savedWins = false, isCurrent = false } = {},
 ) => {
   const [liveState, savedState] = [new SchemasTopicState(liveRecords), new SchemasTopicState(savedRecords)]
   const live = liveState.toSchemaSet().versions
@@ -220,15 +252,19 @@ export const planSchemaMerge = (
   const [keptSaved, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
   const moves = relocateVersions(byFate.get('moves') ?? [], keptSaved, all, newIds)
 
-  const contexts = unique(['', ...all.map(({ subject }) => getSubjectContext(subject))])
-  // The placeholder is normally deleted again, and compaction then forgets it. It must stay if an id that was in use is
-  // higher than that of every remaining schema, or the registry would later reuse that id.
-  const mustKeepPlaceholder = contexts.some(
+  const contexts = listContexts(all)
+  // The registry would reuse an id that is higher than that of every remaining schema.
+  const hasLostId = contexts.some(
     (context) =>
       Math.max(highestLost, findHighestId(savedState.toSchemaSet().versions, context)) >
       findHighestId([...live, ...restored], context),
   )
-  const reservesIds = mustKeepPlaceholder || restored.length > 0
+  const isSkipped = contexts.every(
+    (context) => findPlaceholderId(live, context) > Math.max(highestLost, savedState.findHighestId(context)),
+  )
+  const reservesIds = hasLostId || losingIds.length > 0 || (restored.length > 0 && !isSkipped)
+  // Compaction forgets a placeholder with a tombstone, so it gets one only if no later id can be in use.
+  const mustKeepPlaceholder = hasLostId || !isCurrent
   const placeholders = reservesIds ? contexts.map((context) => buildIdPlaceholder(context, placeholderId)) : []
 
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.

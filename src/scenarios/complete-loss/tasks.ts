@@ -73,6 +73,7 @@ import { checkRestorePermissions, restoreAcls } from '../../steps/restore/permis
 import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.ts'
 import { restoreQuotas } from '../../steps/restore/quotas.ts'
 import { replaceWrittenTopics, saveWrittenTopics } from '../../steps/restore/replace-written.ts'
+import { planSchemaIdSkip, type SchemaIdSkip } from '../../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
 import type { WatchedStage } from '../../steps/restore/stage.ts'
 import { forEachFirstStage, planWatchedStages } from '../../steps/restore/stages.ts'
@@ -135,13 +136,14 @@ export const wireCompleteLoss = (sources: ScenarioSources) => {
 }
 
 /** Returns the tasks that load the records of a stage, compare them, and give the topics their final settings. */
-const loadStage = (stage: WatchedStage): readonly Step[] => [
+const loadStage = (stage: WatchedStage, schemaIds: SchemaIdSkip): readonly Step[] => [
   preserveOffsets(stage),
   loadRecords(stage),
   stage.written.step,
   deleteReturnedFiller(stage),
   compareRestoredRecords(stage),
   restoreTopicConfigs(stage),
+  schemaIds.skip(stage),
   restoreUnknownConfigs(stage),
 ]
 
@@ -213,6 +215,7 @@ const wireRestore = (
   const stages = planWatchedStages(guarded, { order: topicOrder, clients }, fenceInputs)
   const { main, result } = stages
   const quotas = restoreQuotas(restore)
+  const schemaIds = planSchemaIdSkip(restore)
   const comparison = createRestoreComparison(result, stages.groups, { isRebuild: true })
   const restoreNote = noteFinishedRestore(result, comparison, openStore)
 
@@ -222,7 +225,7 @@ const wireRestore = (
     openTopics(stage, stages.next),
   ]
   const loadAndOpen = (stage: WatchedStage) => [
-    ...loadStage(stage),
+    ...loadStage(stage, schemaIds),
     ...restoreGroupsOfStage(stage),
     ...openStage(stage),
   ]
@@ -278,7 +281,7 @@ const wireRestore = (
     waitForBrokers: waitForNewBrokers(),
     keepClientsOut: fence.steps,
     checkNewCluster: [newBrokers.step, sendCanaryRecords({ ...criteria, id: 'canary-when-built' })],
-    planRestore: [restore.plan.step, checkRestorePermissions(restore)],
+    planRestore: [restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
     restoreUsersAndSettings: [
       restoreScramUsers(restore, passwordOf),
       createTopicsWithoutRecords(restore),
@@ -305,7 +308,7 @@ const wireRestore = (
       restoreWrittenTopics(stage),
       ...(stage === stages.first[0] ? [startRegistryEarly] : []),
     ]),
-    loadRecords: loadStage(main),
+    loadRecords: loadStage(main, schemaIds),
     restoreGroupOffsets: restoreGroupsOfStage(main),
     openTopics: [...openStage(main), confirmConnectStopped(stages), letConnectRead(stages, fenceInputs)],
     repairWhatClientsUsedEarly: [restoreWrittenTopics(main), resetEarlyGroups(stages)],

@@ -22,6 +22,7 @@ import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { noteTopicRestore } from '../../steps/restore/note-topic-restore.ts'
 import { checkRestorePermissions } from '../../steps/restore/permissions.ts'
 import { chooseBackupChain } from '../../steps/restore/plan.ts'
+import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
 import { checkSchemasOfRestore } from '../../steps/restore/schemas.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics } from '../../steps/restore/topics.ts'
@@ -62,13 +63,14 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
     // The tasks that get `guarded` refuse while clients use the topic.
     const guarded = { ...restore, protection: { guards: [refuseRunningClients(restore, clients)] } }
     const groups = translateGroupOffsets(restore, clients)
+    const schemaIds = planSchemaIdSkip(restore)
     const comparison = createRestoreComparison(restore, groups)
 
     return {
       findIncident: incident.step,
       saveLiveTopic: saveLiveTopic(incident, openStore),
       combineRecords: [records.step, chosenBackup.step],
-      checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore)],
+      checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
       findClients: clients.step,
 
       deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records)],
@@ -76,7 +78,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
       compareRecords: compareRestoredRecords(restore),
 
-      restoreSettings: [restoreTopicConfigs(restore), restoreUnknownConfigs(restore)],
+      restoreSettings: [restoreTopicConfigs(restore), schemaIds.skip(restore), restoreUnknownConfigs(restore)],
       restoreGroupOffsets: [groups.step, commitGroupOffsets(groups)],
       handBackToOperator: manageTopics(restore),
 

@@ -9,7 +9,10 @@ import type { ArchiveSource, RestoreChain } from '../../backup/restore/options.t
 import { groupBy } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { hasCode, KdrError, onKdrError } from '../../errors.ts'
+import { isIdPlaceholder } from '../../model/schema-registry.ts'
+import { parseSchemaRecord } from '../../model/schemas/records.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { hours } from '../../units.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
 import { countOffsets, isInLoadMode } from '../data/find-topic.ts'
@@ -79,15 +82,35 @@ export const listPlannedExtents = ({ plan }: AbandonedRestore, topics: readonly 
   })
 }
 
+/** Counts the records with which the restore has skipped schema ids. They follow its load, and are no client's. */
+const countIdPlaceholders = async (
+  world: ReadWorld,
+  restore: AbandonedRestore,
+  topics: readonly RestoredTopic[],
+  signal: AbortSignal,
+): Promise<bigint> => {
+  const [row] = listPlannedExtents(restore, topics).filter(({ plan }) => plan.target === restore.schemaIds?.topic)
+  if (row === undefined || row.end <= getPlannedEndOffset(row.plan)) return 0n
+  const records = await readSchemaRecords(world, row.plan.target, signal)
+  const appended = records.filter(({ offset }) => offset >= getPlannedEndOffset(row.plan))
+  return BigInt(appended.filter((record) => isIdPlaceholder(parseSchemaRecord(record))).length)
+}
+
 /** Returns the topics that have records of a client, by the journal or by their offsets alone. */
-const listWrittenTopics = (restore: AbandonedRestore, topics: readonly RestoredTopic[]): readonly string[] => [
+const listWrittenTopics = (
+  restore: AbandonedRestore,
+  topics: readonly RestoredTopic[],
+  placeholders: bigint,
+): readonly string[] => [
   ...topics.flatMap(({ topic, journalled, plan, live }) =>
     journalled.state === 'written' || !journalled.mayHaveRecords || live.extents.length !== plan.partitions
       ? [topic]
       : [],
   ),
   ...listPlannedExtents(restore, topics).flatMap(({ plan, end }) =>
-    end > getPlannedEndOffset(plan) ? [plan.target] : [],
+    end > getPlannedEndOffset(plan) + (plan.target === restore.schemaIds?.topic ? placeholders : 0n)
+      ? [plan.target]
+      : [],
   ),
 ]
 
@@ -173,7 +196,8 @@ export const resolveDeletableTopics = async (
   const fenced = [...filled].filter(
     ({ topic }) => explainUnfenced(restore, now, topic) === null && !restore.replaced.has(topic),
   )
-  const written = new Set(listWrittenTopics(restore, fenced))
+  const placeholders = await countIdPlaceholders(world, restore, fenced, signal)
+  const written = new Set(listWrittenTopics(restore, fenced, placeholders))
   const compared = new Set(fenced.filter(({ topic }) => !written.has(topic)))
   const mixed = await compareWithBackup(world, restore, sources.archives, [...compared], signal).catch(
     onKdrError(signal, (error) => error),

@@ -18,6 +18,7 @@ import type { FollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { MAX_INSTANT, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { isInLoadMode } from '../data/find-topic.ts'
+import { skipSchemaIds } from '../registry/skip-ids.ts'
 import { findTopicOverrides } from '../restore/context.ts'
 import { manageKeptTopics } from '../restore/declared-topics.ts'
 import { toFoundTopic } from '../restore/earlier-restores.ts'
@@ -238,6 +239,12 @@ const liftFence = (restore: AbandonedRestore, choice: Choice): Step => {
   )
 }
 
+/** Whether the run has loaded the topic of the Schema Registry, and may have ended before it skipped ids. */
+const keepsOldSchemas = ({ schemaIds, topics }: AbandonedRestore): boolean => {
+  const topic = schemaIds === null ? undefined : topics.get(schemaIds.topic)
+  return topic?.mayHaveRecords === true && topic.state !== 'open'
+}
+
 export const buildTopicTasks = (
   run: AbandonedRun,
   { topics: choice, producersStopped }: AbandonOptions,
@@ -255,6 +262,7 @@ export const buildTopicTasks = (
     isChanged &&
       choice === 'delete' && [...listDeletionTasks(restore, sources, producersStopped), resetUnloadedTopics(restore)],
     (isChanged || restore.fence.topics.length > 0) && choice === 'keep' && keepTopics(restore),
+    choice === 'keep' && keepsOldSchemas(restore) && skipSchemaIds('abandon-skip-schema-ids', () => restore.schemaIds),
     opensAllTopics(restore, choice) && quotas.length > 0 && setPostponedQuotas(() => quotas),
     hasBegun && [...returnTopics(restore, choice), liftFence(restore, choice)],
     isChanged && reportTopics(restore, choice, sources),

@@ -52,7 +52,8 @@ export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) 
       const saved = isFullyMirrored ? null : await loadSourceSchemas(world, signal)
       // This read only tests whether kdr may read the registry's topic. If it may not, skip the copy rather than delay
       // the switch. The check after the switch reports the missing permission.
-      return saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE))) && saved
+      const live = saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE)))
+      return saved && live && { ...saved, isCurrent: isPlanned }
     },
   })
 

@@ -206,10 +206,10 @@ const importMissing = async (
   const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
 
-  // If records use ids that the manifest lacks, new schemas must never get those ids. Importing and deleting a
-  // placeholder with a high id raises the id counter above them. The empty string names the default context.
+  // Records and clients may use ids that the manifest lacks, and new schemas must never get those ids. Importing and
+  // soft-deleting a placeholder raises the id counter above them. The empty string names the default context.
   const { uses } = await sampleSchemaUse(world, sortedVersions, null, signal)
-  if (listLostUses(uses, sortedVersions).length > 0)
+  if (missing.length > 0 || listLostUses(uses, sortedVersions).length > 0)
     for (const context of ['', ...contexts]) {
       const placeholder = buildIdPlaceholder(context, findHighestId([...uses, ...sortedVersions]) + RESERVED_IDS)
       await registry.importVersion(url, placeholder, signal)

@@ -27,11 +27,16 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
 
-/** Returns the saved records and the registry's topic, or null if this run restores no schemas. */
-export type SavedSchemasLoader = (
-  world: ReadWorld,
-  signal: AbortSignal,
-) => Promise<{ readonly topic: string; readonly records: readonly SchemaRecord[] } | null>
+interface SavedSchemas {
+  /** The registry's topic. */
+  readonly topic: string
+  readonly records: readonly SchemaRecord[]
+  /** Set if no schema can have been registered after these. */
+  readonly isCurrent?: boolean
+}
+
+/** Returns null if this run restores no schemas. */
+export type SavedSchemasLoader = (world: ReadWorld, signal: AbortSignal) => Promise<SavedSchemas | null>
 
 interface SchemaReplaySpec {
   /** The id and the title of the step that appends. */
@@ -63,7 +68,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
   return async (world: ReadWorld, savedWins: boolean, signal = world.clock.deadline(hours(1))) => {
     const source = await load(world, signal)
     if (source === null) return null
-    const { topic, records } = source
+    const { topic, records, isCurrent = false } = source
     const liveRecords = await readSchemaRecords(world, topic, signal)
     const saved = replaySchemaRecords(records).versions
     const versions = [...saved, ...replaySchemaRecords(liveRecords).versions]
@@ -75,7 +80,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     const isIncomplete = sample.isCutShort || sample.unread.some(({ hasSubject }) => hasSubject)
     const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
     const highestLost = Math.max(assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
-    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins })
+    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent })
     return { ...merge, ...sample, topic, live: liveRecords, saved }
   }
 }

@@ -45,6 +45,7 @@ import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
+import { SKIP_SCHEMA_IDS_STEP_ID } from '../registry/skip-ids.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
 import type { RestoreComparison } from './comparison.ts'
 import { judgeRestoreConsistency } from './consistency.ts'
@@ -350,7 +351,8 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
       const isRepeated = world.hasSettled(VERIFY_STEP_ID)
       const open = new Set(world.listOpened().flatMap(({ topics }) => topics))
       const wasVerified = (topic: string) => isRepeated || open.has(topic)
-      const wasLoaded = isRepeated || open.size > 0 || world.hasSettled(LOAD_STEP_ID)
+      // The placeholder for the skipped schema ids comes after the loaded records.
+      const wasLoaded = isRepeated || open.size > 0 || [LOAD_STEP_ID, SKIP_SCHEMA_IDS_STEP_ID].some(world.hasSettled)
       return { target: { topics: restore.plan.value().topics.length, wasLoaded, wasVerified } }
     },
     preview: ({ topics }) => `check partitions, settings and log end offsets of ${plural(topics, 'topic')}`,

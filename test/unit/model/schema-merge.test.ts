@@ -2,7 +2,7 @@
 import { expect, it } from 'vitest'
 import { unique } from '../../../src/collections.ts'
 import { isOwnSubject } from '../../../src/model/schema-registry.ts'
-import { joinSchemaRecords, planSchemaMerge } from '../../../src/model/schemas/merge.ts'
+import { joinSchemaRecords, planIdSkip, planSchemaMerge } from '../../../src/model/schemas/merge.ts'
 import {
   encodeSchemaRecord,
   encodeSubjectRecord,
@@ -62,6 +62,35 @@ it('a schema merge prevents the id of a lost schema from being reused, even if a
   expect(
     findHighestId(new SchemasTopicState(merge(live, [], { highestLost: 2 })).toSchemaSet().versions, ''),
   ).toBeGreaterThan(2)
+})
+
+/** The id counter of a registry that starts after compaction has removed the keys with a tombstone. */
+const findCounter = (records: readonly SchemaRecord[], context = '') =>
+  findHighestId(new SchemasTopicState(records).toSchemaSet().versions, context)
+
+it('a schema merge keeps its placeholder through compaction, unless the saved schemas are the current ones', () => {
+  const saved = [put('a', 1, 1, 'A')]
+  expect([findCounter(merge([], saved)), findCounter(merge([], saved, { isCurrent: true }))]).toEqual([1001, 1])
+})
+
+it('skips ids in every context, only once, and above the placeholder of an earlier loss', () => {
+  const skip = (records: readonly SchemaRecord[], highestId: number) => [
+    ...records,
+    ...planIdSkip(records, highestId).records,
+  ]
+  const skipped = skip([put('a', 1, 1, 'A'), put(':.t:c', 1, 7, 'C')], 7)
+  expect([findCounter(skipped), findCounter(skipped, ':.t:')]).toEqual([1007, 1007])
+  expect(planIdSkip([...skipped, put('b', 1, 1008, 'B')], 7)).toEqual({ records: [], nextId: 1008 })
+  expect(findCounter(skip(skipped, 1007))).toBe(2007)
+})
+
+it('a schema merge restores newer schemas into the skipped ids, and adds a placeholder only for higher ones', () => {
+  const old = [put('a', 1, 1, 'A')]
+  const live = [...old, ...planIdSkip(old, 1).records]
+  const merged = merge(live, [...old, put('b', 1, 2, 'B')])
+  expect([list(merged), findCounter(merged)]).toEqual([['a 1 1', 'b 1 2'], 1001])
+  const taken = merge(live, [...old, put('b', 1, 1001, 'B')])
+  expect([list(taken), findCounter(taken)]).toEqual([['a 1 1', 'b 1 1001'], 2001])
 })
 
 it('combines an older and a newer copy of the schemas topic into the newer one, in either order', () => {

@@ -1,0 +1,47 @@
+// The step that keeps a Schema Registry from giving out an id twice after its topic has gone back in time. A registry
+// counts on from the highest id in its topic, while surviving clients, copies and exports still use later ids.
+import { perform, type Step } from '../../engine/step.ts'
+import { kdr } from '../../model/advice.ts'
+import { RESERVED_IDS_SUBJECT } from '../../model/schema-registry.ts'
+import { planIdSkip, type SchemaIdsInUse } from '../../model/schemas/merge.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
+import { minutes, seconds } from '../../units.ts'
+import { appendToCompactedTopic } from '../compacted-topic.ts'
+
+export const SKIP_SCHEMA_IDS_STEP_ID = 'skip-schema-ids'
+
+/**
+ * Builds the step. `getIdsInUse` returns null if the run has not taken the registry's topic back. It must read a
+ * journalled decision, by which a resume recognises the placeholder that the run has already written.
+ */
+export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | null): Step =>
+  perform<SchemaIdsInUse, number>({
+    id,
+    title: 'Skip the ids of lost schemas',
+    brief: true,
+    why: 'Clients cache schemas by id. If a new schema got the id of a lost one, records would decode wrongly.',
+    // The step writes only a subject of kdr's own, and completes a change that the operator has approved.
+    effect: 'probe',
+    guards: [],
+    budget: { expected: seconds(2), deadline: minutes(10) },
+    resolve: async () => {
+      const target = getIdsInUse()
+      return target === null ? { nothing: 'the topic of the Schema Registry has not gone back in time' } : { target }
+    },
+    preview: ({ topic }) => ({
+      sentence: `write the soft-deleted subject ${RESERVED_IDS_SUBJECT} into ${topic}`,
+      outcome: 'new schemas do not get the ids of lost ones',
+    }),
+    act: async (world, { topic, highestId }, signal) => {
+      const { records, nextId } = planIdSkip(await readSchemaRecords(world, topic, signal), highestId)
+      if (records.length > 0) await appendToCompactedTopic(world, topic, records, signal)
+      return nextId
+    },
+    summary: (nextId) => `new schemas get ids from ${nextId} on`,
+    followUps: () => [
+      {
+        text: 'producers may still cache the ids of lost schemas. If you have an export with newer schemas, restore it',
+        command: kdr('recover', 'schema-registry', '--schemas', 'FILE'),
+      },
+    ],
+  })

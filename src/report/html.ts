@@ -11,7 +11,14 @@ import {
 } from './journal-summary.ts'
 import { buildReportBlocks, formatReportTitle, formatUtcTimestamp, type ReportBlock, type ReportTable } from './page.ts'
 import { formatSpans, type IncidentReport, listTimedParts, type PhaseTime, type ReportSample } from './report-data.ts'
-import { findPeakSample, isBlindSample, isOutageSample, listSamplePeriods, type SampleMeasure } from './samples.ts'
+import {
+  findPeakSample,
+  isBlindSample,
+  isOutageSample,
+  isPartlyClosedSample,
+  listSamplePeriods,
+  type SampleMeasure,
+} from './samples.ts'
 
 /**
  * HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup:
@@ -85,6 +92,7 @@ svg line{stroke:var(--line)}
 .phases b{font-weight:600;font-variant-numeric:tabular-nums}
 .underReplicated,.consumerLag{fill:var(--dataSoft);background:var(--dataSoft)}\
 .leaderless,.outage{fill:var(--bad);background:var(--bad)}
+.closed{fill:var(--bad);background:var(--bad);opacity:.25}
 .blind{fill:var(--warn);background:var(--warn);opacity:.45}
 .key{display:inline-block;margin-right:1rem}\
 .key i{display:inline-block;width:.8em;height:.8em;margin-right:.4em;border:1px solid var(--quiet)}
@@ -288,6 +296,7 @@ const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
     measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless],
     bands: [
       [isOutageSample, 'outage', 'Total outage'],
+      [isPartlyClosedSample, 'closed', 'Some topics are closed to clients'],
       [isBlindSample, 'blind', 'No partition seen: perhaps a total outage'],
     ],
   }

@@ -73,11 +73,11 @@ const describeEarlierRuns = ({ runs, recovered, incidentSeconds }: AchievedObjec
 }
 
 const describeLostAmount = ({ records, seconds, atLeast, isUpperBound }: ReportLoss): string => {
-  const amounts = [
-    ...(records ? [`${records}`] : []),
-    ...(seconds ? [`the records of ${isUpperBound ? 'at most ' : ''}${formatSeconds(seconds)}`] : []),
-  ]
-  if (amounts.length > 0) return `${atLeast ? 'at least ' : ''}${amounts.join(', ')}`
+  const period = seconds ? `the records of ${isUpperBound ? 'at most ' : ''}${formatSeconds(seconds)}` : null
+  if (records) return compact([`${atLeast ? 'at least ' : ''}${records}`, period]).join(', ')
+  // The upper bound is about the period. A shortfall may concern older records.
+  if (period !== null && isUpperBound) return `${period}${atLeast ? ', and perhaps older ones' : ''}`
+  if (period !== null) return `${atLeast ? 'at least ' : ''}${period}`
   return records === null && seconds === null ? 'not known' : 'none'
 }
 
@@ -99,6 +99,10 @@ const describeRto = ({ state, incidentTime }: IncidentReport, { usedSeconds, ver
   return state === 'finished' ? `not recovered; the run ended after ${own}` : `${own} so far`
 }
 
+/** Once the incident is over, only its beginning can make its time a lower bound. */
+const mayHaveFailedEarlier = ({ incidentTime, verdict, mode }: IncidentReport): boolean =>
+  incidentTime?.isLowerBound === true && verdict?.incident?.over === true && mode !== 'drill'
+
 const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt, stoppedAt } = report
   const cluster = [
@@ -112,7 +116,7 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
     cluster,
     report.failedAt !== null && [
       report.mode === 'drill' ? 'Fault injected' : 'First node stopped',
-      formatUtcTimestamp(report.failedAt),
+      `${formatUtcTimestamp(report.failedAt)}${mayHaveFailedEarlier(report) ? ' or earlier' : ''}`,
     ],
     report.diedAt !== null && ['Cluster died', formatUtcTimestamp(report.diedAt)],
     ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
@@ -144,13 +148,24 @@ const describeIdleTime = ({ budget }: IncidentReport): string => {
 }
 
 const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
-  // The column of the consumer lag is left out if the run never read it. In an outage, all partitions lack a leader.
-  const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
-  const toCells = ({ seconds, underReplicated, leaderless, consumerLag, outage }: ReportSample) =>
-    [formatElapsed(seconds), underReplicated, leaderless, consumerLag]
-      .slice(0, columns)
-      .map((value, column) => (outage && column === 2 ? 'all' : `${value ?? 'not seen'}`))
-  const head = ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns)
+  // A column is left out if the run never read it. In an outage without a broker, all partitions lack a leader.
+  const hasLag = findPeakSample(samples, 'consumerLag') !== null
+  const hasClosedTopics = samples.some(({ closedTopics }) => closedTopics !== undefined)
+  const toCells = ({ seconds, underReplicated, leaderless, consumerLag, outage, closedTopics }: ReportSample) =>
+    compact([
+      formatElapsed(seconds),
+      `${underReplicated ?? 'not seen'}`,
+      outage && (closedTopics !== 'all' || leaderless === null) ? 'all' : `${leaderless ?? 'not seen'}`,
+      hasLag && `${consumerLag ?? 'not seen'}`,
+      hasClosedTopics && (closedTopics ?? 'none'),
+    ])
+  const head = compact([
+    'After',
+    'Lack replicas',
+    'Without a leader',
+    hasLag && 'Consumer lag',
+    hasClosedTopics && 'Closed topics',
+  ])
   return { title: 'Partitions and consumers over the run', head, rows: thinSamples(samples).map(toCells) }
 }
 

@@ -50,8 +50,10 @@ export interface ReportSample extends Pick<TimelineEntry, 'at' | 'seconds'> {
   readonly underReplicated: number | null
   readonly leaderless: number | null
   readonly consumerLag: number | null
-  /** The cluster served nothing: no broker ran, or it had lost everything and had no topic yet. */
+  /** The cluster served nothing: no broker ran, or a rebuild had not opened any topic yet. */
   readonly outage: boolean
+  /** Set while a rebuild keeps topics closed to clients. */
+  readonly closedTopics?: 'all' | 'some'
 }
 
 /** The part of the time target that the run has used. */

@@ -1,6 +1,6 @@
 // Reads the samples of the cluster's health from a journal, and describes them: outages, partitions and consumer lag. A
 // number that the run did not read is reported as such, never as zero.
-import { compact } from '../collections.ts'
+import { compact, omitUndefined, unique } from '../collections.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { plural } from '../units.ts'
 import { formatElapsed, isLineType, secondsBetween } from './journal-summary.ts'
@@ -14,33 +14,60 @@ const LATE_SAMPLE_SECONDS = 10
 
 const UNSEEN_COUNTS = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
 
+/** A rebuild reaches these steps only with all topics open. An older kdr has only the second, and noted no openings. */
+const STEPS_AFTER_OPENING: readonly string[] = ['require-topics-open', 'start-applications']
+
+/** Finds the lines with which a rebuild opened its first and its last topics to clients, if it has got that far. */
+const findOpenings = (lines: readonly JournalLine[]) => {
+  const openings = lines.filter(isLineType('step.settled')).filter(({ opened }) => (opened?.topics.length ?? 0) > 0)
+  const after = lines.find(
+    (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && STEPS_AFTER_OPENING.includes(line.step),
+  )
+  const last = after && (openings.at(-1) ?? after)
+  return { first: openings[0] ?? last, last }
+}
+
 /**
- * Lists the samples of a run. After a complete loss, the outage lasts until the run sees a partition, because a rebuilt
- * cluster runs brokers before it has topics.
+ * Lists the samples of a run. The brokers of a rebuilt cluster run long before its topics are loaded, so the outage of
+ * a rebuild lasts until topics open to clients.
  */
 export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
   const start = lines[0]?.at ?? ''
   const sampled = lines.filter(isLineType('cluster.sampled'))
-  const isCompleteLoss = lines.filter(isLineType('step.settled')).some(({ step }) => step === 'check-loss')
-  const firstPartitionSeq =
-    sampled.find(({ underReplicated }) => underReplicated !== null)?.seq ?? Number.POSITIVE_INFINITY
-  const samples = sampled.map(({ seq, at, partitions = null, underReplicated, leaderless, consumerLag, outage }) => ({
+  const isRebuild = lines.filter(isLineType('step.settled')).some(({ step }) => step === 'check-loss')
+  const { first, last } = isRebuild ? findOpenings(lines) : {}
+  const findClosedTopics = (seq: number): ReportSample['closedTopics'] => {
+    if (!isRebuild || (last !== undefined && seq >= last.seq)) return undefined
+    return first !== undefined && seq >= first.seq ? 'some' : 'all'
+  }
+
+  // An opening changes none of the numbers, so it has no sample of its own in the journal.
+  const atOpenings = unique(compact([first, last])).map(({ seq, at }) => ({
+    ...(sampled.findLast((sample) => sample.seq < seq) ?? UNSEEN_COUNTS),
+    seq,
     at,
-    seconds: secondsBetween(start, at),
-    partitions,
-    underReplicated,
-    leaderless,
-    consumerLag,
-    outage: outage === true || (isCompleteLoss && seq < firstPartitionSeq),
+    outage: false,
   }))
+  const samples = [...sampled, ...atOpenings]
+    .sort((one, other) => one.seq - other.seq)
+    .map(({ seq, at, partitions = null, underReplicated, leaderless, consumerLag, outage }) => ({
+      at,
+      seconds: secondsBetween(start, at),
+      partitions,
+      underReplicated,
+      leaderless,
+      consumerLag,
+      outage: outage === true || findClosedTopics(seq) === 'all',
+      ...omitUndefined({ closedTopics: findClosedTopics(seq) }),
+    }))
   // The samples of an older kdr have no field `outage`. If they begin late, add one without numbers for the start.
-  const isLate = (samples[0]?.seconds ?? (isCompleteLoss ? Number.POSITIVE_INFINITY : 0)) > LATE_SAMPLE_SECONDS
-  return isLate && sampled[0]?.outage === undefined
-    ? [{ at: start, seconds: 0, ...UNSEEN_COUNTS, outage: isCompleteLoss }, ...samples]
-    : samples
+  const isLate = (samples[0]?.seconds ?? (isRebuild ? Number.POSITIVE_INFINITY : 0)) > LATE_SAMPLE_SECONDS
+  if (!isLate || sampled[0]?.outage !== undefined) return samples
+  const closed = omitUndefined({ closedTopics: findClosedTopics(0) })
+  return [{ at: start, seconds: 0, ...UNSEEN_COUNTS, outage: isRebuild, ...closed }, ...samples]
 }
 
-export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds' | 'outage'>
+export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds' | 'outage' | 'closedTopics'>
 
 /** Finds the sample with the highest value of a measure. Returns null if the run never read that measure. */
 export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
@@ -53,6 +80,9 @@ export const findPeakSample = (samples: readonly ReportSample[], measure: Sample
 export const isBlindSample = ({ underReplicated, outage }: ReportSample): boolean => underReplicated === null && !outage
 
 export const isOutageSample = ({ outage }: ReportSample): boolean => outage
+
+export const isPartlyClosedSample = ({ closedTopics, outage }: ReportSample): boolean =>
+  closedTopics === 'some' && !outage
 
 export interface SamplePeriod {
   readonly from: number
@@ -80,12 +110,16 @@ const formatPeriods = (periods: readonly SamplePeriod[]): string | null => {
   return `from ${start} until ${end}${more.length === 0 ? '' : `, and in ${plural(more.length, 'later period')}`}`
 }
 
-/** Describes the time in which the cluster served nothing, or may have. */
+/** Describes the time in which the cluster served nothing or only some topics, or may have. */
 const describeOutage = (samples: readonly ReportSample[]): readonly string[] => {
   const outage = formatPeriods(listSamplePeriods(samples, isOutageSample))
   const blind = formatPeriods(listSamplePeriods(samples, isBlindSample))
+  const partlyClosed = formatPeriods(listSamplePeriods(samples, isPartlyClosedSample))
+  const isRebuild = samples.some(({ closedTopics }) => closedTopics !== undefined)
+  const impact = isRebuild ? 'no topic was open to clients' : 'no partition could be read or written'
   return compact([
-    outage !== null && `Total outage ${outage}: no partition could be read or written.`,
+    outage !== null && `Total outage ${outage}: ${impact}.`,
+    partlyClosed !== null && `Some topics stayed closed to clients ${partlyClosed}.`,
     blind !== null && `kdr saw no partition ${blind}: they may all have been offline.`,
   ])
 }
@@ -134,13 +168,17 @@ export const summarizeSamples = (samples: readonly ReportSample[]): string =>
 
 const MAX_SAMPLE_ROWS = 12
 
-/** Picks about `MAX_SAMPLE_ROWS` samples for a table: the peak, the outage, and others at equal distances. */
+/** Picks about `MAX_SAMPLE_ROWS` samples for a table: the peak, the outage, openings, and others at equal distances. */
 export const thinSamples = (samples: readonly ReportSample[]): readonly ReportSample[] => {
   if (samples.length <= MAX_SAMPLE_ROWS) return samples
   const step = (samples.length - 1) / (MAX_SAMPLE_ROWS - 2)
   const peak = findPeakSample(samples, 'underReplicated')
   const outage = samples.find(isOutageSample)
   return samples.filter(
-    (sample, at) => sample === peak || sample === outage || Math.floor(at / step) !== Math.floor((at - 1) / step),
+    (sample, at) =>
+      sample === peak ||
+      sample === outage ||
+      sample.closedTopics !== samples[at - 1]?.closedTopics ||
+      Math.floor(at / step) !== Math.floor((at - 1) / step),
   )
 }

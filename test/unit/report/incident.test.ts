@@ -26,10 +26,15 @@ const sample = (underReplicated: number | null, outage: boolean) => {
   return { type: 'cluster.sampled', ...counts, consumerLag: 1, outage }
 }
 const lost = { type: 'step.settled', step: 'check-loss', key: 'check-loss', effect: 'read', detail: 'all lost' }
+const open = (...topics: readonly string[]) => ({ ...lost, step: 'open-topics', opened: { topics, groups: [] } })
+const ALL_OPEN = { type: 'step.nothing', step: 'require-topics-open', key: 'require-topics-open', why: 'all are open' }
+const APPLICATIONS = { ...lost, step: 'start-applications' }
 
 it.each([
   ['no broker ran', [sample(null, true), sample(0, false)], 'outage', 'until 40 s after the start'],
-  ['the new brokers had no topic', [lost, sample(null, false), sample(0, false)], 'outage', 'until 1 min after'],
+  ['a rebuild opened no topic', [lost, sample(null, false), sample(0, false)], 'outage', 'until its last line'],
+  ['a rebuild loaded its topics', [lost, sample(0, false), open('orders'), ALL_OPEN], 'outage', 'until 1 min after'],
+  ['an older kdr loaded its topics', [lost, sample(0, false), APPLICATIONS], 'outage', 'until 1 min after'],
   ['an older kdr never saw a lost cluster', [lost], 'outage', 'until its last line'],
   ['kdr could read nothing', [sample(null, false)], 'blind', 'until its last line: they may all have been offline'],
 ])(
@@ -44,6 +49,24 @@ it.each([
     ])
   },
 )
+
+it.each([
+  [[open('bulk'), open(), ALL_OPEN], 'until 1 min 20 s after the start'],
+  [[], 'until its last line'],
+])('tells how long the other topics stayed closed after the first ones had opened', (rest, until) => {
+  const { text, html } = reportOn(lost, sample(0, false), open('orders'), ...rest)
+  expect(text).toContain('until 1 min after the start: no topic was open to clients.')
+  expect(text).toContain(`Some topics stayed closed to clients from 1 min ${until}.`)
+  expect(text).toContain('| 40 s | 0 | 0 | 1 | all |\n| 1 min | 0 | 0 | 1 | some |')
+  expect(html).toContain('<rect class="closed"')
+})
+
+it('does not call an upper bound of the lost period a lower bound', () => {
+  const { report } = reportOn({ ...lost, lossSeconds: 20, isLossUpperBound: true })
+  expect(renderMarkdownReport({ ...report, loss: { ...report.loss!, atLeast: true } }).join('\n')).toContain(
+    '| Records lost | the records of at most 20 s, and perhaps older ones;',
+  )
+})
 
 it("an incident report shows no outage just because the first reading of the cluster's state was slow", () => {
   expect(reportOn(sample(3, false)).text).not.toMatch(/outage|offline/)

@@ -12,8 +12,8 @@ import { errorMessage, hasCode } from '../errors.ts'
 import type { Message } from '../model/advice.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
-import { isKnownAs, type Known, known, unknown, valueForDisplay } from '../model/known.ts'
-import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity, wasKilled } from '../model/node.ts'
+import { type Known, known, unknown } from '../model/known.ts'
+import { isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
@@ -22,9 +22,10 @@ import type { Clock } from '../ports/clock.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
-import { formatInstant, type Instant, type Millis, seconds } from '../units.ts'
+import { type Instant, type Millis, seconds } from '../units.ts'
 import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
+import { type DownNodes, listDownNodes } from './down-nodes.ts'
 import type { AskedGate, JournalEntry, RunStarted, TransientEntry } from './events.ts'
 import { type IncidentRun, LossLedger, openIncidentLog, toRehearsalIncidentLog } from './incident.ts'
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunDeps } from './interaction.ts'
@@ -84,24 +85,6 @@ const isEveryBrokerDown = (members: Survey['members']): boolean => {
   return brokers.length > 0 && brokers.every(isNodeDown)
 }
 
-/**
- * The platform knows only the last stop of a node. The failure may be older if the platform has restarted the node, or
- * if that stop ended a failed start, such as one by hand.
- */
-const hasFailureTime = (node: ClusterNode): boolean =>
-  node.stoppedAt !== undefined && isKnownAs(node.restarts, 0) && (node.startErrors === undefined || wasKilled(node))
-
-const listStopTimes = (members: Survey['members']): Pick<ClusterSample, 'stoppedAt' | 'untimed'> => {
-  const down = valueForDisplay(members, []).filter(
-    (node) => !isKnownAs(node.state, 'running') && !isScaleDownLeftover(node),
-  )
-  const times = down.flatMap(({ name, stoppedAt }) =>
-    stoppedAt === undefined ? [] : [[name, formatInstant(stoppedAt)]],
-  )
-  const untimed = down.filter((node) => !hasFailureTime(node)).map(({ name }) => name)
-  return times.length === 0 ? {} : { stoppedAt: Object.fromEntries(times), untimed }
-}
-
 export type ClusterSampler = ReturnType<typeof createSampler>
 
 /**
@@ -116,21 +99,21 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
   let recorded = JSON.stringify(sample)
   let nextRecordAt = Number.NEGATIVE_INFINITY
   let hasSeenNodes = false
-  let stopTimes: ReturnType<typeof listStopTimes> = {}
+  let downNodes: DownNodes = {}
   const flush = (): void => {
     const text = JSON.stringify(sample)
-    if (text === recorded && stopTimes.stoppedAt === undefined) return
+    if (text === recorded && downNodes.down === undefined) return
     recorded = text
     try {
-      record({ type: 'cluster.sampled', ...sample, ...stopTimes })
-      stopTimes = {}
+      record({ type: 'cluster.sampled', ...sample, ...downNodes })
+      downNodes = {}
     } catch {
       // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
     }
   }
   return {
     // In a survey, `rights` has the consumer groups with their offsets, and `members` has the nodes.
-    take: ({ partitions, rights, contents, members }: Survey): void => {
+    take: ({ partitions, rights, contents, members, brokers }: Survey): void => {
       // If a survey has not read a part again, it reuses the previous survey's object. The count is then unchanged.
       const counted = previous?.partitions === partitions ? sample : countUnhealthyPartitions(partitions)
       const consumerLag =
@@ -144,7 +127,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       sample = { ...counted, consumerLag, outage }
       previous = { partitions, rights, contents, members }
       // Only the first sight of the nodes shows the failure. Later, kdr may have stopped a node itself.
-      if (!hasSeenNodes) stopTimes = listStopTimes(members)
+      if (!hasSeenNodes) downNodes = listDownNodes({ members, brokers })
       hasSeenNodes ||= members.known
 
       const sampledAt = clock.now()

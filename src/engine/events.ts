@@ -279,8 +279,10 @@ type DurableEntry<Word> =
       readonly outage?: boolean
       /** In the first sample of a process: when each stopped node ended, by name, as far as the platform knows it. */
       readonly stoppedAt?: Readonly<Record<string, string>>
-      /** With `stoppedAt`, except in 0.7.0: the nodes that are down without a stop time, or that may be in a crash loop. */
+      /** With `stoppedAt`, except in 0.7.0: the nodes that are down, and whose time of failure is not known. */
       readonly untimed?: readonly string[]
+      /** In the first sample of a process, after 0.8.0: the nodes that do not run, and the brokers that do not serve. */
+      readonly down?: readonly DownNode[]
     }
   /** Written once for each percentage of the RTO at which kdr escalates. The time is measured like `rtoSeconds`. */
   | {
@@ -320,6 +322,14 @@ type DurableEntry<Word> =
       readonly lost: number
       readonly problems: readonly string[]
     }
+
+export interface DownNode {
+  readonly member: string
+  /** True if the node is paused, or runs without serving. */
+  readonly hasProcess: boolean
+  /** When its process started. Without a process: when the last one ended, unless its start had failed. */
+  readonly since: string | null
+}
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =

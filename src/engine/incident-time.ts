@@ -1,7 +1,8 @@
 // Measures the time of an incident from the journals of its runs: from the failure until the checks have passed. A run
 // stores the result in its verdict. All functions are pure.
 import type { IncidentTime } from '../model/verdict.ts'
-import { hours, parseInstant } from '../units.ts'
+import { hours, type Instant, parseInstant } from '../units.ts'
+import type { DownNode } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { isHarmlessEffect } from './step.ts'
 
@@ -16,6 +17,44 @@ export const listNodeStops = (lines: Lines) => {
   return [...once.values()].sort((one, other) => one.time - other.time)
 }
 
+const isChange = (line: JournalLine): boolean => line.type === 'step.intent' && !isHarmlessEffect(line.effect)
+
+/** Lists which nodes were down whenever a process of kdr first saw the cluster. An older kdr has not recorded that. */
+const listSightings = (lines: Lines) =>
+  lines.flatMap((line) =>
+    line.type === 'cluster.sampled' && line.down ? [{ time: parseInstant(line.at), down: line.down }] : [],
+  )
+
+/** Whether a later sighting shows that a node has run after `time`. The end of a process that hung does not show it. */
+const hasRunSince = (node: DownNode, time: Instant, laterDown: readonly DownNode[]): boolean => {
+  const later = laterDown.find(({ member }) => member === node.member)
+  if (later === undefined) return true
+  return later.since !== null && parseInstant(later.since) > time && (later.hasProcess || !node.hasProcess)
+}
+
+const getScenario = ([first]: Lines): string | null => (first?.type === 'run.started' ? first.scenario : null)
+
+/**
+ * Whether a run was about another failure, or about none: it changed nothing, and every node that it saw down has run
+ * since. Only sightings before the next change count, because kdr may then have started the nodes itself.
+ */
+const isUnrelatedRun = (run: Lines, others: readonly Lines[]): boolean => {
+  const sightings = listSightings(run)
+  if (sightings.length === 0 || run.some(isChange)) return false
+  const changeTimes = others.flatMap((other) => other.filter(isChange).map(({ at }) => parseInstant(at)))
+  const otherSightings = others.flatMap((other) =>
+    listSightings(other).map((sighting) => ({ ...sighting, scenario: getScenario(other) })),
+  )
+  return sightings.every(({ time, down }) => {
+    const until = changeTimes.reduce((first, at) => (at >= time && at < first ? at : first), Number.POSITIVE_INFINITY)
+    const later = otherSightings.filter((sighting) => sighting.time > time && sighting.time <= until)
+    // Some failures take no node down, such as lost schemas. The same recovery then continues this run's work.
+    if (down.length === 0)
+      return later.length > 0 && !later.some((each) => each.down.length === 0 && each.scenario === getScenario(run))
+    return down.every((node) => later.some((each) => hasRunSince(node, time, each.down)))
+  })
+}
+
 /** Stops that are further apart than this are different series. */
 const MAX_STOP_GAP_MS = hours(1)
 
@@ -28,7 +67,7 @@ const selectLastSeries = (stops: ReturnType<typeof listNodeStops>) =>
  * when each of them failed.
  */
 const findFirstStop = (lines: Lines, running: readonly string[] | null) => {
-  const changes = lines.filter((line) => line.type === 'step.intent').filter(({ effect }) => !isHarmlessEffect(effect))
+  const changes = lines.filter((line) => line.type === 'step.intent').filter(isChange)
   // After its first change, kdr may have stopped a node itself.
   const untouched = changes[0] === undefined ? lines : lines.slice(0, lines.indexOf(changes[0]))
   const samples = untouched.filter((line) => line.type === 'cluster.sampled')
@@ -77,7 +116,8 @@ export const measureIncident = (lines: Lines, otherRuns: readonly Lines[], end: 
   const [own] = lines
   if (own?.type !== 'run.started' || own.rtoTargetSeconds === 0 || PLANNED_RUNBOOK_IDS.includes(own.scenario))
     return undefined
-  const all = [...otherRuns, lines].flat().sort((one, other) => parseInstant(one.at) - parseInstant(other.at))
+  const related = otherRuns.filter((run) => !isUnrelatedRun(run, [...otherRuns.filter((each) => each !== run), lines]))
+  const all = [...related, lines].flat().sort((one, other) => parseInstant(one.at) - parseInstant(other.at))
   const first = all.find((line) => line.type === 'run.started') ?? own
   // Only the recovery of a cluster has `earlierRuns`. Other runs bring no node back.
   const failure =

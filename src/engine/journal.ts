@@ -194,6 +194,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
     leaderless: nullable(isNumber),
     consumerLag: nullable(isNumber),
     untimed: optional(isStringArray),
+    down: optional(arrayOf(objectWith({ member: isString, hasProcess: isBoolean, since: nullable(isString) }))),
   },
   'rto.used': {
     percent: isNumber,

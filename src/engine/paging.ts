@@ -1,6 +1,8 @@
 // Pages people during a run: when the time target runs out, when a question stays unanswered, and when the outcome is
 // unknown. Messages are sent in the background, so no step waits for them. Each message opens an alert of its own,
-// because a pager wakes no one for an alert that is already acknowledged. Only a verified recovery resolves the alerts.
+// because a pager wakes no one for an alert that is already acknowledged. A run resolves its own alerts after a
+// verified recovery. Only the run that ends an incident resolves those of the earlier runs.
+import { compact } from '../collections.ts'
 import { errorMessage, TransientError } from '../errors.ts'
 import { type EscalationLevel, formatAlertKey, type OpenedAlert, type PageMessage } from '../model/escalation.ts'
 import { nameOutcome } from '../model/verdict.ts'
@@ -9,7 +11,9 @@ import type { Notifier } from '../ports/services.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
 import type { RunEvent } from './events.ts'
+import type { IncidentRun } from './incident.ts'
 import { readRunEnd } from './old-journals.ts'
+import { listOpenedAlerts } from './run-state.ts'
 
 const ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
 /** The pause doubles after each attempt. */
@@ -133,15 +137,18 @@ class RunPager {
   readonly #sender: RetryingPageSender
   /** The alerts of this run, also those of earlier processes. */
   readonly #alerts: OpenedAlert[]
+  /** The alerts of the incident's earlier runs, also resolved ones, because their levels still await its end. */
+  readonly #earlierAlerts: readonly OpenedAlert[]
   /** Messages under way, with the key of the alert that each one opens. */
   readonly #pending = new Map<Promise<void>, PageRecipient & { readonly alert: string | null }>()
   #answerTimer: AbortController | null = null
 
-  constructor(context: RunContext, notifier: Notifier) {
+  constructor(context: RunContext, notifier: Notifier, earlier: readonly IncidentRun[]) {
     this.#context = context
     this.#notifier = notifier
     this.#sender = new RetryingPageSender(context.deps.ports.clock)
     this.#alerts = [...context.past.alerts]
+    this.#earlierAlerts = earlier.flatMap(({ run, lines }) => listOpenedAlerts(lines, run))
   }
 
   onEvent(event: RunEvent): void {
@@ -190,16 +197,28 @@ class RunPager {
   }
 
   /**
-   * Resolves the alerts after a verified recovery. An unknown outcome always pages someone, and any other outcome goes
-   * only to the levels that already have an alert.
+   * Resolves the alerts after a verified recovery, and at the end of the incident. An unknown outcome always pages
+   * someone, and any other outcome goes only to the levels that already have an alert of this run.
    */
   #onRunFinished(event: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
-    const [outcome, { why }] = [nameOutcome(readRunEnd(event)), event]
+    const end = readRunEnd(event)
+    const [outcome, { why }, { incident, cause }] = [nameOutcome(end), event, end.verdict]
     this.#stopAnswerTimer()
-    if (outcome === 'recovered') {
-      this.#resolve({ cause: 'over', text: this.#sentence(`has ended: ${why}`), outcome })
-      return
-    }
+    // Without earlier runs, `over` only means that this run has begun no incident.
+    const endsIncident = incident?.over === true && incident.earlierRuns.length > 0
+    const isResolved = outcome === 'recovered' || (endsIncident && cause === 'nothing-to-recover')
+    const alerts = [...(endsIncident ? this.#earlierAlerts : []), ...(isResolved ? this.#alerts : [])]
+    const remarks = compact([
+      endsIncident && 'The incident is over',
+      incident?.over === false && 'The incident is not over: the cluster needs another run',
+    ])
+    this.#resolve(alerts, {
+      cause: 'over',
+      text: this.#sentence([`has ended: ${why}`, ...remarks].join('. ')),
+      outcome,
+    })
+    if (isResolved) return
+
     if (outcome === 'unknown')
       this.#trigger(this.#selectReachedLevels(), {
         cause: 'unknown',
@@ -212,14 +231,14 @@ class RunPager {
     }
     if (this.#alerts.length > 0 && this.#context.deps.mode !== 'drill')
       this.#note(
-        `the incident stays open: the outcome is ${outcome}, ` +
-          'and only a verified recovery of this run resolves its alerts',
+        `the incident stays open: the outcome is ${outcome}, and only a verified recovery of this run` +
+          `${incident?.over === false ? ', or the run that ends the incident,' : ''} resolves its alerts`,
       )
   }
 
   /** Lists the alerts of one escalation level. An alert from the journal may have its role in redacted form. */
-  #alertsOf({ role }: EscalationLevel): readonly OpenedAlert[] {
-    return this.#alerts.filter((alert) => alert.role === role || alert.role === this.#context.deps.redact(role))
+  #alertsOf({ role }: EscalationLevel, alerts: readonly OpenedAlert[] = this.#alerts): readonly OpenedAlert[] {
+    return alerts.filter((alert) => alert.role === role || alert.role === this.#context.deps.redact(role))
   }
 
   /** Selects the levels that already know of the incident, or otherwise the first one that kdr can call. */
@@ -266,11 +285,11 @@ class RunPager {
     }
   }
 
-  /** Resolves all alerts of the run, and notes those whose level can no longer be called. */
-  #resolve(message: PageDraft): void {
-    const unresolved = new Set(this.#alerts)
+  /** Resolves these alerts, and notes those whose level can no longer be called. */
+  #resolve(all: readonly OpenedAlert[], message: PageDraft): void {
+    const unresolved = new Set(all)
     for (const level of this.#notifier.levels) {
-      const alerts = this.#alertsOf(level)
+      const alerts = this.#alertsOf(level, all)
       if (alerts.length === 0 || level.channels.length === 0) continue
       for (const alert of alerts) unresolved.delete(alert)
       const keys = alerts.map(({ key }) => key)
@@ -353,10 +372,10 @@ class RunPager {
 }
 
 /** Starts paging for a run. Returns null if no escalation is configured. */
-export const startPaging = (context: RunContext): RunPager | null => {
+export const startPaging = (context: RunContext, earlier: readonly IncidentRun[] = []): RunPager | null => {
   const { notifier = null } = context.deps
   if (notifier === null || notifier.levels.length === 0) return null
-  const pager = new RunPager(context, notifier)
+  const pager = new RunPager(context, notifier, earlier)
   context.journal.listen((event) => pager.onEvent(event))
   return pager
 }

@@ -169,7 +169,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
  * Lists the alerts that the run may have opened. A message counts from its first attempt, because it may have arrived
  * without an answer. An older kdr used one key for the whole run.
  */
-const listOpenedAlerts = (lines: readonly JournalLine[], run: string): readonly OpenedAlert[] => {
+export const listOpenedAlerts = (lines: readonly JournalLine[], run: string): readonly OpenedAlert[] => {
   const alerts = lines.flatMap((line) =>
     line.type === 'page.begun' && line.cause !== 'over' ? [{ key: line.alert ?? `kdr-${run}`, role: line.role }] : [],
   )

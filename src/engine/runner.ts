@@ -20,6 +20,7 @@ import { isAnyNodeDown, isMissedAnswer } from '../model/missed-answers.ts'
 import { isSameCluster, type TargetIdentity } from '../model/node.ts'
 import { formatRunId } from '../model/run-id.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
+import type { Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis } from '../units.ts'
@@ -356,7 +357,7 @@ const runLocked = async (
   // all flags at once.
   context.planFrom =
     deps.approver.needsPlan === true ? createPlanner(context) : (change) => planUngrantedLoss(context, change)
-  const pager = startPaging(context)
+  const pager = startPaging(context, earlier)
   const stopRtoWatch = watchRto(context)
   const ownStepRunner = new OwnStepRunner(context, folder)
 
@@ -445,27 +446,31 @@ const runPreflight = async (context: RunContext): Promise<void> => {
   const { approver } = context.deps
   // Only an approver without a terminal has `missingFlags`. At a terminal, the operator decides at each step.
   if (approver.missingFlags === undefined) return
-  const rehearsal = await rehearseWithRetry(context)
+  let firstSurvey: Survey | undefined
+  const rehearsal = await rehearseWithRetry(context, (now) => {
+    firstSurvey ??= now
+  })
   if (context.deps.scenario.probesFirst && rehearsal.verdict.cause === 'nothing-to-recover') return
-  if (rehearsal.outcome === 'refused' || rehearsal.outcome === 'unknown')
-    throw new RunHalt(
-      rehearsal.why,
-      rehearsal.outcome,
-      rehearsal.exit,
-      rehearsal.advice && fromAdviceRecord(rehearsal.advice),
-      rehearsal.verdict,
-    )
-  const missing = approver.missingFlags(rehearsal.gates)
-  if (missing.length > 0) throw new ApprovalMissingError(missing, rehearsal.gates)
+  const { outcome } = rehearsal
+  const isRefused = outcome === 'refused' || outcome === 'unknown'
+  const missing = isRefused ? [] : approver.missingFlags(rehearsal.gates)
+  if (!isRefused && missing.length === 0) return
+
+  // No step will see the cluster, but a later run needs to know which nodes were down.
+  if (firstSurvey !== undefined && context.deps.scenario.joinsIncident) context.samples.take(firstSurvey)
+  if (!isRefused) throw new ApprovalMissingError(missing, rehearsal.gates)
+  const hint = rehearsal.advice && fromAdviceRecord(rehearsal.advice)
+  throw new RunHalt(rehearsal.why, outcome, rehearsal.exit, hint, rehearsal.verdict)
 }
 
 /** Makes a dry run, and repeats it while it could not read something that it needs. */
-const rehearseWithRetry = async (context: RunContext): Promise<RehearsalResult> => {
+const rehearseWithRetry = async (context: RunContext, onSurvey: (now: Survey) => void): Promise<RehearsalResult> => {
   const { deps, world, answers } = context
   let isInOutage = false
   const observe: typeof deps.observe = async (...args) => {
     const now = await deps.observe(...args)
     answers.noteSurvey(now)
+    onSurvey(now)
     isInOutage = isAnyNodeDown(now)
     return now
   }

@@ -5,7 +5,7 @@
  * - `time`: the recovery has used a share of its time target.
  * - `waiting`: a question has stayed unanswered.
  * - `unknown`: the run has ended with an unknown outcome.
- * - `over`: the run has ended with a verified recovery.
+ * - `over`: the run has ended with a verified recovery, or has ended the incident.
  * - `unresolved`: the run has ended without one.
  * - `asked` and `test`: a person has run `kdr escalate`, in earnest or as a test.
  */

@@ -53,7 +53,7 @@ const stage = async () => {
     expect((await kdr('runs list')).text).toContain('can be resumed')
     return run as string
   }
-  return { kdr, ports, failOnce }
+  return { kdr, ports, faults, failOnce }
 }
 
 it('misses the RTO everywhere after a late start, and keeps the exit code of the run', async () => {
@@ -91,6 +91,27 @@ it.each([
   reportStopTimes(ports, { lastExit: known({ ...exit, oomKilled: false }, 'test') })
   Object.assign(ports.platform, { logs: async () => ['INFO Registered kafka:type=kafka.Log4jController MBean'] })
   expect((await kdr(RECOVER)).text).toMatch(ending)
+})
+
+it('takes a stop that the platform has noted only at its own restart for a lower bound', async () => {
+  const { kdr, ports } = await stage()
+  reportStopTimes(ports, { lastExit: known({ code: 255, signal: null, oomKilled: false }, 'test') })
+  expect((await kdr(RECOVER)).text).toMatch(/Time: at least \S+ s since the failure; RTO 2 min This run/)
+  expect((await kdr('runs report')).text).toMatch(/First node stopped \| [^|]+ UTC or earlier/)
+})
+
+it.each([
+  [true, /Time: at least \S+ s since the failure/],
+  [false, /Time: at least 20 min/],
+])('counts from a refused run unless its broker has run since: %s', async (isRepaired, ending) => {
+  const { kdr, ports, faults } = await stage()
+  const { run } = JSON.parse((await kdr('recover single-broker -o json')).out)
+  // This machine does not learn of the run on the other one, as after a repair by hand.
+  if (isRepaired) await kdr(RECOVER, 'other')
+  await ports.clock.sleep(minutes(20))
+  if (isRepaired) await faults.inject('kill-broker', { broker: 1 }, NO_ABORT)
+  expect((await kdr(RECOVER)).text).toMatch(ending)
+  expect(JSON.parse((await kdr('runs show -o json')).out).verdict.incident.earlierRuns).toEqual([run])
 })
 
 it.each([

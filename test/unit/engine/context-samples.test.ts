@@ -44,6 +44,7 @@ describe('the samples of cluster health in the journal of a run', () => {
         leaderless: 0,
         consumerLag: null,
         outage: false,
+        down: [],
       },
       {
         type: 'cluster.sampled',

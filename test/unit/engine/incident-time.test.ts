@@ -48,6 +48,37 @@ it('begins with the first run if that is earlier than the stop', () => {
   expect(time).toMatchObject({ seconds: 1230, isLowerBound: true, isTargetMissed: true })
 })
 
+const stopped = (member: string, since: string | null = null) => ({ member, hasProcess: false, since })
+const hung = (member: string, since: string) => ({ member, hasProcess: true, since })
+
+it.each([
+  ['its node runs again', false, [stopped('a')], [stopped('b')]],
+  ['its node has run, and stopped again', false, [stopped('a')], [stopped('a', JUST_NOW)]],
+  ['its node was started, and hangs now', false, [stopped('a')], [hung('a', JUST_NOW)]],
+  ['it saw no node down', false, [], [stopped('a')]],
+  ['its node is still down', true, [stopped('a', LAST_WEEK)], [stopped('a', LAST_WEEK)]],
+  ['one of its nodes has no known run since', true, [stopped('a'), stopped('b')], [stopped('b')]],
+  ['its broker still hangs', true, [hung('a', LAST_WEEK)], [hung('a', LAST_WEEK)]],
+  ['its hung broker was killed', true, [hung('a', LAST_WEEK)], [stopped('a', JUST_NOW)]],
+  ['the same failure takes no node down', true, [], []],
+  ['an older kdr has not recorded what it saw', true, undefined, [stopped('b')]],
+])('if %s, a run that changed nothing counts for the time: %s', (_, counts, downThen, downNow) => {
+  const earlier = toJournal([sample({}, { down: downThen, at: EARLIER })], { at: EARLIER })
+  const time = measureIncident(toJournal([sample({}, { down: downNow })]), [earlier], END)
+  expect(time?.seconds).toBe(counts ? 1230 : 30)
+})
+
+it('counts a run whose node kdr has started, in that run or a later one', () => {
+  const seen = sample({}, { down: [stopped('a')], at: EARLIER })
+  const started = { ...start('a'), at: JUST_NOW }
+  const own = toJournal([sample({}, { down: [] })])
+  for (const earlier of [
+    [toJournal([seen, started], { at: EARLIER })],
+    [toJournal([seen], { at: EARLIER }), toJournal([started], { at: JUST_NOW })],
+  ])
+    expect(measureIncident(own, earlier, END)?.seconds).toBe(1230)
+})
+
 it.each(['verify', 'restore-backup', 'failback'])('measures no incident for %s', (scenario) => {
   expect(measureIncident(toJournal([], { scenario }), [], END)).toBeUndefined()
 })

@@ -6,8 +6,7 @@ import { type ClusterNode, isScaleDownLeftover } from '../model/node.ts'
 import { countMajority } from '../model/quorum.ts'
 import type { Survey } from '../model/survey.ts'
 import { type Instant, seconds } from '../units.ts'
-import { listLogTimes, listRecentLines } from './log-signals.ts'
-import { findRepeatedErrors } from './logged-errors.ts'
+import { listLogTimes, listRecentLines, listRepeatedErrors } from './log-signals.ts'
 import { readInWave, type SurveyContext } from './requests.ts'
 import { listSeenNodes } from './seen-nodes.ts'
 
@@ -34,13 +33,14 @@ export const staysLeaderless = (lines: readonly string[], now: Instant): boolean
 }
 
 const readLeaderlessNode = async (context: SurveyContext, node: ClusterNode) => {
+  const readAt = context.clock.now()
   const log = await readInWave(context, 'last', `log of ${node.name}`, (signal) =>
     context.ports.platform.logs(node.name, { tail: TAIL_LINES, previous: false }, signal),
   )
   const now = context.clock.now()
   const lines = listRecentLines(valueOrSafeChoice(log, []), node, now)
   if (!staysLeaderless(lines, now)) return null
-  const [error] = findRepeatedErrors(lines)
+  const [error] = listRepeatedErrors(lines, node, readAt)
   return { name: node.name, error: error && `the log of ${node.name} repeats "${error.text}"` }
 }
 

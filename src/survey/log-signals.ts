@@ -19,6 +19,7 @@ import {
   findRepeatedErrors,
   findRoot,
   findServingErrors,
+  RETRY_WINDOW_MS,
 } from './logged-errors.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 import { mergeCleanerLog, parseReplicaEvents } from './stalls.ts'
@@ -224,13 +225,20 @@ export const listRecentLines = (
   return firstRecentIndex < 0 ? [] : lines.slice(firstRecentIndex)
 }
 
-const findRecentErrors = (lines: readonly string[], node: ClusterNode, now: Instant) => {
-  const repeatedErrors = findRepeatedErrors(listRecentLines(lines, node, now))
-  return repeatedErrors.length === 0 ? {} : { repeatedErrors }
+/** Lists the errors that the running process repeats. `readAt` is the time at which kdr asked for the lines. */
+export const listRepeatedErrors = (lines: readonly string[], node: ClusterNode, readAt: Instant) => {
+  const zone = findLogZone(lines, readAt)
+  return findRepeatedErrors(listRecentLines(lines, node, readAt), {
+    readAt,
+    startedAt: valueOrSafeChoice(node.startedAt, null),
+    parseTime: (line) => parseLogTime(line, zone),
+  })
 }
 
-/** Nodes retry their requests to each other within seconds. An error between them that is older than this is over. */
-const RETRY_WINDOW_MS = seconds(10)
+const findRecentErrors = (lines: readonly string[], node: ClusterNode, readAt: Instant) => {
+  const repeatedErrors = listRepeatedErrors(lines, node, readAt)
+  return repeatedErrors.length === 0 ? {} : { repeatedErrors }
+}
 
 /** A fetcher keeps failing if it has failed in each of the last three periods of this length. */
 const FETCH_PERIOD_MS = seconds(3)
@@ -296,8 +304,13 @@ export const findStartErrors = (all: readonly string[]): ClusterNode['startError
 }
 
 /** Finds what the log of a node that does not serve shows beside its signals. */
-const findLoggedErrors = (lines: readonly string[], node: ClusterNode, now: Instant): Partial<ClusterNode> => ({
-  ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, now)),
+const findLoggedErrors = (
+  lines: readonly string[],
+  node: ClusterNode,
+  readAt: Instant,
+  now: Instant,
+): Partial<ClusterNode> => ({
+  ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, readAt)),
   // A node in a crash loop may run again, while the lines are those of its failed start.
   ...((isNodeDown(node) || hasLine(lines, FAILED_START_PATTERN)) &&
     omitUndefined({ startErrors: findStartErrors(lines) })),
@@ -376,8 +389,9 @@ export const readLogSignals = async (
           ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, startErrors, logsLoadedAt }),
         }
       }
+      const readAt = context.clock.now()
       const lines = await readLastStart(context, node)
-      const errors = lines.known && findLoggedErrors(lines.value, node, context.clock.now())
+      const errors = lines.known && findLoggedErrors(lines.value, node, readAt, context.clock.now())
       return { ...withoutLoggedErrors(node), signals: mapKnown(lines, parseLogSignals), ...errors }
     }
 
@@ -386,6 +400,7 @@ export const readLogSignals = async (
     const earlierErrors = wants('stalls') ? {} : omitUndefined({ repeatedErrors: findPrevious(node)?.repeatedErrors })
     if (!wants('all-signals') && !(await isStalled(broker.id))) return { ...withoutOldErrors, ...earlierErrors }
 
+    const readAt = context.clock.now()
     const [lines, cleanerLines] = await readServingLogs(context, node)
     const signals = wants('all-signals') ? mapKnown(lines, parseLogSignals) : withKeptSignals.signals
     noteIfUnread(
@@ -401,9 +416,7 @@ export const readLogSignals = async (
     const replicaEvents = parseReplicaEvents(
       cleanerLines.known ? mergeCleanerLog(currentLines, cleanerLines.value, hasStart) : currentLines,
     )
-    const errors = (await isStalled(broker.id))
-      ? findRecentErrors(currentLines, node, context.clock.now())
-      : earlierErrors
+    const errors = (await isStalled(broker.id)) ? findRecentErrors(currentLines, node, readAt) : earlierErrors
     const servingErrors = readServingErrors(currentLines, node, nodes.value, context.clock.now())
     return { ...withoutOldErrors, signals, replicaEvents, ...errors, ...omitUndefined({ servingErrors }) }
   }

@@ -4,6 +4,8 @@
 import { compact, groupBy, omitUndefined, unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import type { ClusterNode, LoggedError, RepeatedError } from '../model/node.ts'
+import { KDR_CLIENT_ID } from '../model/quotas.ts'
+import { type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { findException, HEADER_PATTERN, TRACE_PATTERN } from './stalls.ts'
 
 const MIN_REPEATS = 2
@@ -27,8 +29,16 @@ const FAILURE_PATTERN = /\]:? (?:Unable to|Failed|Cannot|Could not) /
  * after each refused login.
  */
 const CONSEQUENCE_PATTERN = /\b(?:NotEnoughReplicas|NotControllerException|Unexpected error NETWORK_EXCEPTION in )/
-/** Kafka repeats its warnings about deprecated or unused settings at every start. They explain no failure. */
-const SETTINGS_LOGGER_PATTERN = / \([\w$.]+Config\)(?: \[[^\]]*\])?$/
+/**
+ * Kafka repeats its warnings about settings whenever it reads them. They explain no failure. The logger comes after the
+ * message or before it, depending on the layout.
+ */
+const SETTINGS_LOGGER_PATTERN = / \([\w$.]+Config\)(?: \[[^\]]*\])?$|^.{0,200}?\wConfig(?::\d+)? +- /
+/** A node that logs one of these exceptions for a request works, and has told its client no. */
+const REFUSAL_PATTERN =
+  /(?:Authorization|Authentication|AuthorizerNotReady|SecurityDisabled|Unsupported\w+|Invalid\w+|PolicyViolation)Exception/
+/** A request that a broker has forwarded has the broker's header first, and the client's last. */
+const REQUEST_CLIENT_PATTERN = /\bRequestHeader\(.{0,200}?\bclientId=([^,]*),/g
 /** `[ReplicaFetcher …] ` before a message, and the logger and the thread after it. */
 const COMPONENT_PATTERN = /^(?:\[[^\]]*\]:? )+/
 const LOGGER_PATTERN = / \([\w$]+(?:\.[\w$]+)+\)(?: \[[^\]]*\])?$/
@@ -38,6 +48,8 @@ interface ErrorEntry {
   readonly message: string
   /** Whether its level is ERROR or FATAL. */
   readonly isSevere: boolean
+  /** The start of its line, which has the time. */
+  readonly header: string
   /** The root cause: the last exception of its stack trace. */
   exception: string | null
 }
@@ -47,12 +59,27 @@ const parseErrorEntry = (line: string): ErrorEntry | null => {
   if (header === undefined) return null
 
   const message = line.slice(header.length)
-  if (/\bWARN\b/.test(header) && SETTINGS_LOGGER_PATTERN.test(message)) return null
+  if (/\bWARN\b/.test(header) && SETTINGS_LOGGER_PATTERN.test(line)) return null
 
   const isError =
     ERROR_LEVEL_PATTERN.test(header) || (CLUSTER_COMPONENT_PATTERN.test(message) && FAILURE_PATTERN.test(message))
-  return isError ? { message, isSevere: /\b(?:ERROR|FATAL)\b/.test(header), exception: null } : null
+  return isError ? { message, header, isSevere: /\b(?:ERROR|FATAL)\b/.test(header), exception: null } : null
 }
+
+/** Removes the entries in which the node has refused a request of one of these clients, with their stack traces. */
+const omitRefusals = (lines: readonly string[], isOmitted: (client: string) => boolean): readonly string[] => {
+  let isInRefusal = false
+  return lines.filter((line, at) => {
+    if (TRACE_PATTERN.test(line)) return !isInRefusal
+    const client = [...line.slice(0, MAX_READ_CHARS).matchAll(REQUEST_CLIENT_PATTERN)].at(-1)?.[1]
+    isInRefusal =
+      client !== undefined && isOmitted(client) && REFUSAL_PATTERN.test(lines[at + 1]?.slice(0, MAX_QUOTED_CHARS) ?? '')
+    return !isInRefusal
+  })
+}
+
+/** kdr asks for more than some logins may read. What it provokes that way says nothing about the node. */
+const omitRefusalsOfKdr = (lines: readonly string[]) => omitRefusals(lines, (client) => client === KDR_CLIENT_ID)
 
 /** Lists the errors in these lines, each with the last exception of the stack trace that follows it. */
 const listErrorEntries = (lines: readonly string[]): readonly ErrorEntry[] => {
@@ -112,8 +139,45 @@ const listRepeated = (entries: readonly ErrorEntry[]): readonly RepeatedError[] 
     .map(({ latest }) => ({ text: quoteEntry(latest), leader: findLeader(latest) }))
 }
 
-export const findRepeatedErrors = (lines: readonly string[]): readonly RepeatedError[] =>
-  listRepeated(listErrorEntries(lines))
+const isBetweenNodes = ({ message }: ErrorEntry): boolean =>
+  CLUSTER_COMPONENT_PATTERN.test(message) || ZOOKEEPER_CLIENT_PATTERN.test(message)
+
+/** Nodes retry their requests to each other within seconds. An error between them that is older than this is over. */
+export const RETRY_WINDOW_MS: Millis = seconds(10)
+
+/** A process logs the warnings of its start within this time. */
+const START_WARNINGS_MS = minutes(2)
+
+export interface LogTiming {
+  /** When kdr asked for the log. */
+  readonly readAt: Instant
+  /** When the process started, or null if that is not known. */
+  readonly startedAt: Instant | null
+  readonly parseTime: (line: string) => Instant | null
+}
+
+/** Whether an error has been absent for longer than a retry takes. A retry after a timeout comes at a slower pace. */
+const hasStopped = (times: readonly Instant[], readAt: Instant): boolean => {
+  const longestPause = times.reduce((longest, time, at) => Math.max(longest, time - (times[at - 1] ?? time)), 0)
+  return readAt - (times.at(-1) ?? readAt) > Math.max(RETRY_WINDOW_MS, 2 * longestPause)
+}
+
+/**
+ * Whether these entries of one error can be why a running node fails now. An error between nodes recurs until the peer
+ * answers again. Another warning must also have outlasted the start. Any other error may have done lasting harm.
+ */
+const canBeCause = (same: readonly ErrorEntry[], { readAt, startedAt, parseTime }: LogTiming): boolean => {
+  const times = same.flatMap(({ header }) => parseTime(header) ?? [])
+  if (same.some(isBetweenNodes)) return !hasStopped(times, readAt)
+  if (same.some(({ isSevere }) => isSevere)) return true
+  return !hasStopped(times, readAt) && (startedAt === null || (times.at(-1) ?? readAt) > startedAt + START_WARNINGS_MS)
+}
+
+/** Finds the repeated errors that can explain why a running node fails. Its refusal of a client's request cannot. */
+export const findRepeatedErrors = (lines: readonly string[], timing: LogTiming): readonly RepeatedError[] => {
+  const errors = groupBy(listErrorEntries(omitRefusals(lines, () => true)), toErrorKey)
+  return listRepeated([...errors.values()].filter((same) => canBeCause(same, timing)).flat())
+}
 
 /** A fetcher gets these answers whenever a topic is created or deleted. */
 const TOPIC_CHANGE_PATTERN = /UNKNOWN_TOPIC|UnknownTopic|INCONSISTENT_TOPIC_ID/
@@ -128,9 +192,6 @@ const findFailingFetcher = (periods: readonly (readonly string[])[]): string | u
   return first.find((text) => !TOPIC_CHANGE_PATTERN.test(text) && others.every((texts) => texts.includes(text)))
 }
 
-const isBetweenNodes = ({ message }: ErrorEntry): boolean =>
-  CLUSTER_COMPONENT_PATTERN.test(message) || ZOOKEEPER_CLIENT_PATTERN.test(message)
-
 /**
  * Finds the errors of a broker that serves. Warnings do not count, because a healthy broker logs many. An error between
  * nodes counts only if it is also among the `newest` lines, because every outage leaves some behind. `periods` are
@@ -140,7 +201,8 @@ export const findServingErrors = (
   lines: Readonly<Record<'all' | 'recent' | 'newest', readonly string[]>>,
   periods: readonly (readonly string[])[] = [],
 ): ClusterNode['servingErrors'] => {
-  const listSevere = (some: readonly string[]) => listErrorEntries(some).filter(({ isSevere }) => isSevere)
+  const listSevere = (some: readonly string[]) =>
+    listErrorEntries(omitRefusalsOfKdr(some)).filter(({ isSevere }) => isSevere)
   const fetcher = findFailingFetcher(periods)
   const [last = fetcher] = listSevere(lines.all).slice(-1).map(quoteEntry)
   if (last === undefined) return undefined
@@ -189,10 +251,8 @@ const ROUTINE_ERROR_PATTERN =
  * Finds the first error up to the line that `isLast`, and the first one that is repeated. The second matters if a plugin
  * logs a harmless error at every start: a true cause either ends the process at once, or recurs with each retry.
  */
-export const findFirstErrors = (
-  lines: readonly string[],
-  isLast: (line: string) => boolean,
-): readonly LoggedError[] => {
+export const findFirstErrors = (all: readonly string[], isLast: (line: string) => boolean): readonly LoggedError[] => {
+  const lines = omitRefusalsOfKdr(all)
   const last = lines.findIndex(isLast)
   const errors = lines.slice(0, last < 0 ? undefined : last + 1).flatMap((line, index) => {
     const entry = TRACE_PATTERN.test(line) ? null : parseErrorEntry(line.replace(COLOUR_PATTERN, ''))
@@ -218,7 +278,7 @@ const COLOUR_PATTERN = /\u001b\[[\d;]*m/g
  * line without a log level counts too. Returns undefined if the log ends with routine entries.
  */
 export const findFinalError = (lines: readonly string[]): string | undefined => {
-  const finalLines = lines
+  const finalLines = omitRefusalsOfKdr(lines)
     .filter((line) => line.trim() !== '' && !isStackFrame(line))
     .slice(-FINAL_LINES)
     .map((line) => shortenLogLine(line.replace(COLOUR_PATTERN, '')))

@@ -54,6 +54,12 @@ const logTwice = (
     state.broker(broker)?.log.push(`${formatLog4jTime(clock.now() - age)} ${entry}`, ...trace)
 }
 
+/** A fetcher logs its error at every retry, for as long as the fault lasts. */
+const keepLogging = (simulation: Simulation, broker: number, lines: readonly string[]): void => {
+  logTwice(simulation, broker, lines)
+  simulation.state.time.after(seconds(20), () => keepLogging(simulation, broker, lines))
+}
+
 const formatFetchError = (exception: string, leader = 1) => [
   `WARN [ReplicaFetcher replicaId=2, leaderId=${leader}, fetcherId=0] Error in response for fetch request`,
   exception,
@@ -85,7 +91,7 @@ describe('a follower that logs the same error repeatedly', () => {
     'makes both the diagnosis and the recovery name %s as the cause of the error %s on Kafka %s',
     async (cause, exception, release, advice) => {
       const simulation = await openStalledCluster()
-      logTwice(simulation, 2, formatFetchError(exception))
+      keepLogging(simulation, 2, formatFetchError(exception))
       const diagnosis = diagnoseCluster(await survey(simulation, { release }))
 
       const scenario = await loadRunbook(partitionsScenario)
@@ -103,6 +109,7 @@ describe('a follower that logs the same error repeatedly', () => {
 
   it.each([
     ['is old', formatFetchError(DISCONNECTED), minutes(5)],
+    ['has stopped', formatFetchError(DISCONNECTED), seconds(40)],
     ['is about a leader from which it fetches without lag', formatFetchError(DISCONNECTED, 3), 0],
   ])('does not have its error quoted if that error %s', async (_, lines, ago) => {
     const simulation = await openStalledCluster()

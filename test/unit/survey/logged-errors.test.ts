@@ -1,12 +1,21 @@
 // Errors that no pattern knows are found by their repetition, or by their place at the end of a log.
 import { describe, expect, it } from 'vitest'
-import { parseLogSignals } from '../../../src/survey/log-signals.ts'
-import { findFinalError, findRepeatedErrors } from '../../../src/survey/logged-errors.ts'
+import { known } from '../../../src/model/known.ts'
+import type { ClusterNode } from '../../../src/model/node.ts'
+import { listRepeatedErrors, parseLogSignals } from '../../../src/survey/log-signals.ts'
+import { findFinalError, findFirstErrors, findServingErrors } from '../../../src/survey/logged-errors.ts'
+import { minutes, parseInstant, seconds } from '../../../src/units.ts'
 
 const TIME = '[2026-01-15 03:00:00,000]'
 const FRAME = '\tat kafka.server.AbstractFetcherThread.doWork(AbstractFetcherThread.scala:112)'
 const repeat = (times: number, lines: (at: number) => readonly string[]) =>
   Array.from({ length: times }, (_, at) => lines(at)).flat()
+
+/** Reads the log `after` the first lines, of a process that was `age` old at them. */
+const findRepeatedErrors = (lines: readonly string[], after = seconds(1), age = minutes(10)) => {
+  const time = parseInstant('2026-01-15T03:00:00Z')
+  return listRepeatedErrors(lines, { startedAt: known(time - age, 'test') } as ClusterNode, time + after)
+}
 
 const formatFetchError = (at: number) => [
   `${TIME} WARN [ReplicaFetcher replicaId=2, leaderId=1, fetcherId=0] Error in response for fetch request ` +
@@ -73,6 +82,74 @@ describe('repeated errors in a broker log', () => {
     ])
     const found = findRepeatedErrors([...ofClients, ...repeat(2, formatFetchError)])
     expect(found.map(({ text }) => text.slice(0, 16))).toEqual(['Error in respons', 'Unexpected error'])
+  })
+})
+
+describe('a line that cannot be the cause', () => {
+  const atSecond = (second: number, text: string) => `[2026-01-15 03:00:${`${second}`.padStart(2, '0')},000] ${text}`
+  const REFUSED = 'WARN [RaftManager id=4] Connection to node 101 (/10.0.0.1:9093) could not be established.'
+
+  it.each([
+    ['goes on', [0, 1, 2], 5, 1],
+    ['has stopped', [0, 1, 2], 20, 0],
+    ['comes after each timeout', [0, 30], 55, 1],
+    ['has missed two timeouts', [0, 30], 100, 0],
+  ])('is a connection error only once that has ended: it %s', (_, times, after, count) => {
+    const lines = times.map((second) => atSecond(second, REFUSED))
+    expect(findRepeatedErrors(lines, seconds(after))).toHaveLength(count)
+  })
+
+  it('is no error of the node itself, even if that has stopped', () => {
+    expect(
+      findRepeatedErrors(
+        repeat(2, () => [`${TIME} ERROR The thread has died`]),
+        minutes(1),
+      ),
+    ).toHaveLength(1)
+  })
+
+  it('is a warning that a process logs only at its start, unless it is about another node', () => {
+    const warnings = repeat(2, () => [`${TIME} WARN The plugin uses a default key`])
+    expect(findRepeatedErrors(warnings, seconds(1), seconds(5))).toEqual([])
+    expect(findRepeatedErrors(warnings)).toHaveLength(1)
+    expect(
+      findRepeatedErrors(
+        repeat(2, () => [atSecond(0, REFUSED)]),
+        seconds(1),
+        seconds(5),
+      ),
+    ).toHaveLength(1)
+  })
+
+  it('is a warning about settings, also if the logger stands before it', () => {
+    const warning = '2026-01-15 03:00:00 WARN  [main] KafkaConfig:70 - default.replication.factor is defined here'
+    expect(findRepeatedErrors([warning, warning])).toEqual([])
+  })
+
+  const answerWith = (client: string, exception = 'ClusterAuthorizationException') =>
+    repeat(2, () => [
+      `${TIME} ERROR [KafkaApi-0] Unexpected error handling request RequestHeader(apiKey=DESCRIBE_ACLS, apiVersion=3, ` +
+        `clientId=${client}, correlationId=4, headerVersion=2) -- DescribeAclsRequestData() (kafka.server.KafkaApis)`,
+      `org.apache.kafka.common.errors.${exception}: Request needs DESCRIBE permission.`,
+      FRAME,
+    ])
+  const findServing = (all: readonly string[]) => findServingErrors({ all, recent: all, newest: all })
+
+  it("is the refusal of kdr's own request, whether the node hangs, serves or has died", () => {
+    const forwarded = 'request Forwarded request: RequestHeader(apiKey=ENVELOPE, apiVersion=0, clientId=1, …) '
+    const lines = [...answerWith('kdr'), ...answerWith('kdr').map((line) => line.replace('request ', forwarded))]
+    expect([findRepeatedErrors(lines), findServing(lines)]).toEqual([[], undefined])
+    expect(findFirstErrors(lines, () => false)).toEqual([])
+    expect(findFinalError([atSecond(0, 'ERROR The disk has failed'), ...lines])).toContain('The disk has failed')
+  })
+
+  it("is the refusal of another client's request, which a serving broker still reports", () => {
+    expect(findRepeatedErrors(answerWith('billing'))).toEqual([])
+    expect(findServing(answerWith('billing'))?.repeated).toHaveLength(1)
+  })
+
+  it('is no request of kdr at which the node has failed', () => {
+    expect(findRepeatedErrors(answerWith('kdr', 'KafkaStorageException'))).toHaveLength(1)
   })
 })
 

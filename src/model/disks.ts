@@ -3,6 +3,7 @@
 //
 // A disk is `intact` if it has the node's data, `blank` if it is there but has none, and `gone` if it is proven to be
 // missing.
+import { joinTruncatedBy } from '../collections.ts'
 import { GIB, type Instant } from '../units.ts'
 import { isUnknownBecause, type Known, known, unknown, unknownBecause, valueOrSafeChoice } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
@@ -121,6 +122,9 @@ export const mayBeUnmounted = (state: Known<unknown>): boolean => isUnknownBecau
 /** Tells whether the directory has data, but not the file that says whose it is. */
 export const lacksIdentity = (state: Known<unknown>): boolean => isUnknownBecause(state, 'no-identity')
 
+/** Tells whether a node's data is one level below the directory, as after a mount at the wrong path. */
+export const hasDataInSubfolder = (state: Known<unknown>): boolean => isUnknownBecause(state, 'data-in-subfolder')
+
 /** One data directory, as the platform sees it. */
 export interface DataDirListing {
   readonly path: string
@@ -138,6 +142,8 @@ export interface DataDirListing {
   readonly unread?: string
   /** The `version` in its meta.properties, if that was read. */
   readonly metaVersion?: string | undefined
+  /** A subfolder that has the meta.properties which the directory lacks, if the platform has looked for one. */
+  readonly dataSubfolder?: string | undefined
 }
 
 /**
@@ -161,11 +167,17 @@ const isSeparateDisk = ({ own, names }: DataDirListing): boolean =>
 
 /** The state of a directory without `markerFile`, which every data directory has. */
 const classifyUnmarkedDir = (dir: DataDirListing, markerFile: string, by: string): DataDirState => {
-  const { path, names, unread } = dir
+  const { path, names, unread, dataSubfolder } = dir
   if (unread !== undefined) return unknown(unread, by)
   if (names === null) return isSeparateDisk(dir) ? known('gone', by) : unknownIfUnmounted(path, 'missing', by)
-  const data = names.find(isDataFileName)
-  if (data !== undefined) return unknownBecause('no-identity', `it has ${data} but no ${markerFile}`, by)
+  if (dataSubfolder !== undefined)
+    return unknownBecause(
+      'data-in-subfolder',
+      `it has no ${markerFile}, but its subfolder "${dataSubfolder}" has one`,
+      by,
+    )
+  const data = joinTruncatedBy(names.filter(isDataFileName), (name) => `"${name}"`, 3)
+  if (data !== '') return unknownBecause('no-identity', `it has ${data}, but no ${markerFile}`, by)
   return isSeparateDisk(dir) ? known('blank', by) : unknownIfUnmounted(path, 'empty', by)
 }
 

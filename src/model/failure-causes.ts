@@ -22,6 +22,7 @@ interface CauseRow<Signal extends string> {
 
 export const OPEN_FILES_PATTERN = /Too many open files/
 export const OPEN_FILES_ADVICE = 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again'
+export const DISK_ADVICE = 'check the disk, its mount and its permissions'
 export const MEMORY_ADVICE = 'raise the memory (heap or limit), otherwise it happens again'
 
 const anyOf = (...patterns: readonly RegExp[]): RegExp => new RegExp(patterns.map(({ source }) => source).join('|'))
@@ -86,7 +87,7 @@ export const FAILURE_CAUSES = defineCauses([
     signal: 'log-dir-failure',
     pattern: /all log dirs in .{0,400} have failed|LogDirFailureChannel(?:\)|(?::\d+)? +- )/,
     kind: 'volume',
-    advice: 'check the disk, its mount and its permissions',
+    advice: DISK_ADVICE,
   },
   {
     signal: 'inconsistent-broker-id',

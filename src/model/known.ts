@@ -11,6 +11,7 @@ export type ValueSource = string
 
 /** The reasons for an unknown value that code tells apart. `why` is only for people. */
 export type UnknownCode =
+  | 'data-in-subfolder'
   | 'hidden-topics'
   | 'login-failed'
   | 'login-refused'

@@ -99,7 +99,7 @@ describe('the Docker adapter on a real compose project', () => {
     expect(members.map(({ volumes: [volume] }) => volume && valueOrReason(volume.state))).toEqual([
       'intact',
       'blank',
-      'unknown: it has topic-0 but no meta.properties',
+      'unknown: it has "topic-0", but no meta.properties',
       'gone',
     ])
     const [volume] = members[0]?.volumes ?? []

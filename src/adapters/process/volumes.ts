@@ -14,9 +14,11 @@ import {
   type DataDirListing,
   type DataDirStatus,
   findLastZxid,
+  isDataFileName,
   METADATA_LOG_DIR,
   mayBeUnmounted,
   omitFormattedLog,
+  parseFolderTopic,
   type ZooKeeperContent,
 } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -118,9 +120,25 @@ interface ProcessDirState extends DataDirStatus, Pick<NodeVolume, 'zxid'> {
   readonly path: string
 }
 
+const MAX_SEARCHED_SUBFOLDERS = 16
+
+/** Finds a subfolder with a node's data, in a directory that has none of its own. `paths` are the log directories. */
+const findDataSubfolder = async ({ path, names }: DataDirListing, paths: readonly string[]) => {
+  const isOwnData = (name: string) =>
+    name === 'meta.properties' || name === METADATA_LOG_DIR || parseFolderTopic(name) !== null
+  if (names === null || names.some(isOwnData)) return undefined
+  const candidates = names.filter((name) => isDataFileName(name) && !paths.includes(join(path, name)))
+  for (const name of candidates.slice(0, MAX_SEARCHED_SUBFOLDERS))
+    if ((await readOrEmpty(join(path, name, 'meta.properties'))) !== '') return name
+  return undefined
+}
+
 const readKafkaDirStates = async (node: ProcessNode, folders: DiskFolders): Promise<readonly ProcessDirState[]> => {
   const { paths, metadata } = resolveLogDirs(await readNodeProperties(node), node)
-  const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
+  const listings = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
+  const dirs = await Promise.all(
+    listings.map(async (dir) => ({ ...dir, dataSubfolder: await findDataSubfolder(dir, paths) })),
+  )
   const states = classifyKafkaDirs({ roles: node.roles, metadataDir: metadata }, dirs, `listing of ${paths.join(', ')}`)
   return paths.flatMap((path, at) => (states[at] === undefined ? [] : [{ path, ...states[at] }]))
 }

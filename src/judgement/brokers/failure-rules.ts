@@ -11,7 +11,13 @@ import type { DiagnosisClue, Survey, SurveyedBroker } from '../../model/survey.t
 import { formatBytes } from '../../units.ts'
 import { evidenceFor } from '../findings.ts'
 import { adviseOnFailedStart } from '../starts/last-change.ts'
-import { adviseOnFullDisk, findDiskObstacle, type StartObstacle } from '../starts/obstacles.ts'
+import {
+  adviseOnFullDisk,
+  findDiskObstacle,
+  findSubfolderObstacle,
+  type StartObstacle,
+  SUBFOLDER_ADVICE,
+} from '../starts/obstacles.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
 import { addStartErrors, findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
@@ -175,13 +181,17 @@ const MOVE_ALL_NOTE = 'kdr offers to move its files aside, if other brokers have
  * the broker has logged that the directory is not formatted.
  */
 export const classifyByMissingIdentity: FailureRule = (facts) => {
-  const volume = facts.node.volumes.find(({ state }) => lacksIdentity(state))
-  if (volume === undefined || facts.running || getZooKeeperView(facts.survey) !== null) return null
-  const because = `${volume.path} has data, but no meta.properties`
-  if (isLocalPlatform(facts)) return buildFailure('no-identity', 'yes', because, MOVE_ALL_NOTE, volume.state.by)
-  return findLogSignal(facts, 'not-formatted') === undefined
-    ? null
-    : buildFailure('no-identity', 'no', because, adviseFormatInPlace(facts.survey), volume.state.by)
+  if (facts.running) return null
+  const tooDeep = toObstacleFailure(findSubfolderObstacle(facts.node))
+  const { path, state, partitionFolders } = facts.node.volumes.find((volume) => lacksIdentity(volume.state)) ?? {}
+  if (tooDeep !== null || state === undefined || state.known || getZooKeeperView(facts.survey) !== null) return tooDeep
+
+  const because = `${path} is not formatted: ${state.why}`
+  if (isLocalPlatform(facts)) return buildFailure('no-identity', 'yes', because, MOVE_ALL_NOTE, state.by)
+  if (findLogSignal(facts, 'not-formatted') === undefined) return null
+  // On other platforms, kdr does not look into subfolders.
+  const doubt = partitionFolders === undefined ? `. If the broker's data is in a subfolder, ${SUBFOLDER_ADVICE}` : ''
+  return buildFailure('no-identity', 'no', `${because}${doubt}`, adviseFormatInPlace(facts.survey), state.by)
 }
 
 const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'

@@ -1,7 +1,7 @@
 // Advises undoing the last change after a failed start. The node has worked before that change, whereas an edit that
 // follows the error message leads to a state that no one has tried.
 import { compact, joinTruncated } from '../../collections.ts'
-import type { FailureCause } from '../../model/failure-causes.ts'
+import { DISK_ADVICE, type FailureCause } from '../../model/failure-causes.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -56,6 +56,15 @@ export const listVisibleChanges = (now: Survey, { name, roles, image, rollout }:
 export const addNotes = (advice: string, notes: readonly (string | null)[]): string =>
   compact(notes).length === 0 ? advice : `${advice} (${compact(notes).join('; ')})`
 
+const FILE_EXCEPTION_PATTERN = /\bnio\.file\.\w+Exception|\b(?:IO|FileNotFound|KafkaStorage)Exception\b/
+/** Java names no file if a write to an open file fails, or the creation of an empty one. */
+const DEVICE_ERROR_PATTERN = /IOException: (?:Read-only file system|Input\/output error|Stale file handle)/
+
+/** Whether an error comes from an exception of the node's own disks. A missing keystore, for example, does not. */
+const isDiskError = ({ volumes }: ClusterNode, error = ''): boolean =>
+  DEVICE_ERROR_PATTERN.test(error) ||
+  (FILE_EXCEPTION_PATTERN.test(error) && volumes.some(({ path }) => error.includes(`${path}/`)))
+
 /** Returns the advice for a node of any role whose start has failed. `cause` is omitted if kdr does not know it. */
 export const adviseOnFailedStart = (now: Survey, node: ClusterNode, cause?: FailureCause): string => {
   const changes = listVisibleChanges(now, node)
@@ -65,6 +74,7 @@ export const adviseOnFailedStart = (now: Survey, node: ClusterNode, cause?: Fail
 
   const error = findExitCause(node)
   if (isExpiredCertificate(error)) return 'renew the certificate that has expired'
+  if (cause === undefined && isDiskError(node, error)) return DISK_ADVICE
   const undo = isRefusedLogin(error)
     ? addNotes(UNDO_LOGIN_ADVICE, changes)
     : addNotes('undo the last change of its settings or version', [...changes, describeDowngradeLimit(now, node)])

@@ -6,7 +6,7 @@
 // cure if it fails (cures.ts).
 
 import { advise, type Message, shellLine } from '../../model/advice.ts'
-import { isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
+import { hasDataInSubfolder, isDiskFull, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { isKnownAs, listKnownValues, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
@@ -77,6 +77,16 @@ export const findDiskObstacle = (node: ClusterNode, runningBroker?: SurveyedBrok
   return { kind: 'disk-full', because, cure: `${adviseOnFullDisk(node)}, then run this again`, by: full.by }
 }
 
+export const SUBFOLDER_ADVICE = 'correct log.dirs or the mount, and do not format the disk'
+
+/** Finds a directory whose data is one level too deep. Kafka exits at a folder that is not that of a partition. */
+export const findSubfolderObstacle = ({ volumes }: ClusterNode): StartObstacle | null => {
+  const { path, state } = volumes.find((volume) => hasDataInSubfolder(volume.state)) ?? {}
+  if (state === undefined || state.known) return null
+  const because = `the data in ${path} is one level too deep: ${state.why}`
+  return { kind: 'fatal-start-up', because, cure: `${SUBFOLDER_ADVICE}; then run this again`, by: state.by }
+}
+
 /** Lists the ids in the lines `server.N` of a ZooKeeper server's settings, each with its host. */
 const listConfiguredServers = ({ configured }: ClusterNode) => {
   const servers = configured?.known === true ? (configured.value['servers'] ?? '') : ''
@@ -124,5 +134,6 @@ export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle
     ? (findKraftObstacle(now, node) ??
       findMachineObstacle(node) ??
       findDiskObstacle(node) ??
+      findSubfolderObstacle(node) ??
       findMyidObstacle(now, node))
     : null

@@ -85,7 +85,7 @@ describe('classifying the data directory of a ZooKeeper server', () => {
       'reports an unknown state if the directory has other files but no version-2',
       true,
       { '/d/other': '' },
-      'it has other but no version-2',
+      'it has "other", but no version-2',
     ],
   ] as const)('%s', async (_, own, files, state) => {
     expect(await statesOf(['zookeeper'], own, ['/d'], files)).toEqual([state])

@@ -70,6 +70,15 @@ describe('reading the data directory of a broker process', () => {
     expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 7 })
   })
 
+  it('names the subfolder that has the data, unless the directory has partitions of its own', async () => {
+    mkdirSync(join(data, 'data'))
+    put('data/meta.properties', 'node.id=7\n')
+    const why = 'it has no meta.properties, but its subfolder "data" has one'
+    expect(await volume()).toMatchObject({ state: { code: 'data-in-subfolder', why } })
+    mkdirSync(join(data, 'orders-0'))
+    expect(await volume()).toMatchObject({ state: { code: 'no-identity' } })
+  })
+
   it('reads a generated broker id from meta.properties, and reports it as unknown without that file', async () => {
     writeFileSync(one.node.file, 'broker.id=-1\nzookeeper.connect=localhost:2181\n')
     expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({

@@ -4,6 +4,8 @@ import { classifyFailure } from '../../../../src/judgement/brokers/classify-fail
 import { findLeaderlessQuorum, findMisaddressedNode } from '../../../../src/judgement/quorum/leaderless.ts'
 import { findStartObstacle } from '../../../../src/judgement/starts/obstacles.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
+import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
+import { unknownBecause } from '../../../../src/model/known.ts'
 import type { ClusterNode, PlatformKind } from '../../../../src/model/node.ts'
 import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
 import {
@@ -78,6 +80,39 @@ describe('a broker that has not reached a working ZooKeeper', () => {
 
   it.each(['zk:2181', '127.0.0.1:19011/kafka'])('starts without a further question if it has %s', (setting) => {
     expect(classify(setting, 'zk:2181')).not.toHaveProperty('confirm')
+  })
+})
+
+describe('a broker whose start has failed at its disk', () => {
+  const classify = (root: string) => {
+    const signals = asKnown([{ kind: 'fatal' as const, line: 'Exiting Kafka due to fatal exception', root }])
+    return classifyFailure(changeNode(withDeadBroker(makeHealthySurvey('kraft'), 2), 'kafka2', { signals }), 2)
+  }
+
+  it.each([
+    ['java.nio.file.FileSystemException: /var/lib/kafka/kafka2/.lock: Read-only file system', /^check the disk/],
+    ['java.io.IOException: Input/output error', /^check the disk/],
+    ['java.nio.file.NoSuchFileException: /etc/kafka/keystore.jks', /^undo the last change/],
+  ])('gets its advice from the root exception %s', (root, advice) => {
+    expect(classify(root).instead).toMatch(advice)
+  })
+
+  it.each(['kafka2', 'ctl1'])('is not started, like any node, if the data of %s is in a subfolder', (name) => {
+    const state = unknownBecause('data-in-subfolder', 'its subfolder "data" has one', 'test')
+    const down = changeNode(withDeadBroker(makeHealthySurvey('kraft'), 2), name, STOPPED)
+    const survey = changeVolume(down, name, { state })
+    expect(findObstacle(survey, name)).toMatchObject({ because: expect.stringContaining('subfolder "data"') })
+    expect(classifyFailure(survey, 2).restart).toBe(name === 'kafka2' ? 'no' : 'yes')
+  })
+
+  it('is told what its folder holds instead of meta.properties', () => {
+    const [{ state } = {}] = classifyKafkaDirs(
+      { roles: ['broker'], metadataDir: null },
+      [{ path: '/data', names: ['lost+found', 'kafka'], own: true }],
+      'test',
+    )
+    const survey = changeVolume(withDeadBroker(makeHealthySurvey('kraft'), 2), 'kafka2', { state: state! })
+    expect(classifyFailure(survey, 2).because).toContain('it has "kafka", but no meta.properties')
   })
 })
 

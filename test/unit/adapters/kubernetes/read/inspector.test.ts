@@ -76,7 +76,7 @@ describe('inspecting the disk of a pod', () => {
   it('reports a disk as unknown if it has files but no meta.properties, or cannot be listed', () => {
     writeFileSync(path.join(folder('other', 'topic-0'), '0.log'), '')
     expect(volumesAt(path.join(root, 'other'), ['broker'])).toMatchObject([
-      { state: { known: false, why: 'it has topic-0 but no meta.properties' } },
+      { state: { known: false, why: 'it has "topic-0", but no meta.properties' } },
     ])
     expect(volumesAt(path.join(root, 'nowhere'), ['broker'])).toMatchObject([
       { state: { known: false, why: 'kdr cannot list it' } },

@@ -11,23 +11,20 @@ const execArgv = ['--min-semi-space-size=64', '--max-semi-space-size=64']
 // In the background, a test gets a twentieth of a core while the machine is busy. All pairs are twenty times the work.
 const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] || process.env['KDR_PAIRS'] === 'all' ? 1_800_000 : 120_000
 
+const MATCHERS = 'test/helpers/advice-matchers.ts'
+
 const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({
-  test: { name, include, experimental, setupFiles: ['test/helpers/advice-matchers.ts'], ...test },
+  test: { name, include, experimental, setupFiles: [MATCHERS], ...test },
 })
 
 // From version 24 on, Node loads TypeScript itself. Vite's loader turns every use of an import into a call, which costs
 // a simulation about a quarter of its time.
 const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRunner: false, nodeLoader: false } : {}
 
-/** These files call `vi.resetModules`, most of them through `useCommandLine`. Only Vite's loader supports that. */
+/** These files replace modules or their exports. Only Vite's loader supports that. */
 const RELOADING_FILES = [
-  'test/simulated/losses/assess-comparison.test.ts',
-  'test/simulated/*/{abandon-command,incident-report,left-changes,missing-data,objectives,quiet-cluster,restore-broker-failure}.test.ts',
-  'test/simulated/restore/planted-mistakes.test.ts',
-  'test/simulated/output/command-screens.test.ts',
-  'test/simulated/*/{one-diagnosis,restore-gaps,restore-releases}.test.ts',
+  'test/simulated/restore/{planted-mistakes,restore-releases}.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
-  'test/simulated/diagnosis/{reset-ways-out,shrunken-logs,write-test}.test.ts',
 ]
 
 // Tests without real servers share the modules of their worker: loading the source for each file took longer than the
@@ -35,8 +32,11 @@ const RELOADING_FILES = [
 const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: { ...experimental, ...loader } }
 const simulation = { testTimeout: simulationTimeout, hookTimeout: simulationTimeout, execArgv }
 
+const LONG_SIMULATIONS = ['test/long/{*-simulated,disturbed-calls,hidden-facts}.test.ts']
+const long = { testTimeout: 3_600_000, hookTimeout: 600_000 }
+
 /** In a clean checkout, vitest starts the smallest files last. These are small, but take longest. */
-const LONGEST_FILES = /\/real\/(every-scenario-4|backup-round-trip)\.test\.ts$/
+const LONGEST_FILES = /\/real\/(every-scenario-4|backup-round-trip|released-4)\.test\.ts$/
 
 class LongestFirstSequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]) {
@@ -53,7 +53,7 @@ export default defineConfig({
       tier(
         'unit',
         ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
-        { ...inProcess, testTimeout: 60_000 },
+        { ...inProcess, testTimeout: 60_000, setupFiles: [MATCHERS, 'test/helpers/property-seed.ts'] },
       ),
       tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], {
         ...inProcess,
@@ -67,7 +67,8 @@ export default defineConfig({
       tier('deployments', ['test/deployments/**/*.test.ts'], { hookTimeout: 600_000 }),
       tier('hosts', ['test/hosts/**/*.test.ts'], { testTimeout: 900_000, hookTimeout: 600_000 }),
       tier('pages', ['test/pages/**/*.test.ts'], { testTimeout: 60_000, hookTimeout: 120_000 }),
-      tier('long', ['test/long/**/*.test.ts'], { testTimeout: 3_600_000, hookTimeout: 600_000 }),
+      tier('long', ['test/long/**/*.test.ts'], { ...long, exclude: LONG_SIMULATIONS }),
+      tier('long-simulated', LONG_SIMULATIONS, { ...inProcess, ...long, execArgv }),
     ],
   },
 })

@@ -4,6 +4,7 @@ import type { Command } from 'commander'
 import type { ExitName } from '../errors.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { PlatformLocation } from '../model/location.ts'
+import type { ChosenCluster, World } from '../operations/world.ts'
 import { CLUSTER_FLAGS, type CommonOptions, type Flag, type FlagTable, type OptionsOf } from './flags.ts'
 import type { Interruption } from './signals.ts'
 import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
@@ -21,6 +22,8 @@ export interface Invocation<Options = CommonOptions> {
   readonly interruption: Interruption
   /** The root of the command tree, for help and completion. */
   readonly program: Command
+  /** Opens clusters in place of the real adapters, so that tests can run whole commands on a simulation. */
+  readonly composeWorld?: (chosen: ChosenCluster, access: 'read' | 'write') => Promise<World>
   /**
    * True if kdr has made this invocation itself to open a second cluster, such as a standby. The commands that kdr
    * suggests then keep naming the cluster that the operator asked about.

@@ -7,7 +7,7 @@ import { EXIT_CODES, hasCode, usageError } from '../errors.ts'
 import { formatKdrCommand, spellCommands } from '../model/advice.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
-import { readRequestedCluster } from './invocation.ts'
+import { type Invocation, readRequestedCluster } from './invocation.ts'
 import { surviveLateTimeouts } from './late-timeouts.ts'
 import { wrapText } from './output/text.ts'
 import { type Interruption, listenForSignals, signalError, surviveHangUp } from './signals.ts'
@@ -80,7 +80,11 @@ const toOwnSpelling = (word: string): string =>
   word === '--json' ? '--output=json' : word.replace(/^--bootstrap-server(?==|$)/, '--bootstrap')
 
 /** Runs the command line, and exits the process with its code even if a connection is still open. */
-export const start = async (typed: readonly string[], host: NodeJS.Process = process): Promise<void> => {
+export const start = async (
+  typed: readonly string[],
+  host: NodeJS.Process = process,
+  wiring: Pick<Invocation, 'composeWorld'> = {},
+): Promise<void> => {
   const argv = typed.map(toOwnSpelling)
   let exitCode = 0
   /** The terminal is opened when a command runs or an error is printed. */
@@ -116,7 +120,7 @@ export const start = async (typed: readonly string[], host: NodeJS.Process = pro
       cluster: readRequestedCluster(invocation),
       typed: invocation.argv,
     })
-    exitCode = EXIT_CODES[await run(invocation)].code
+    exitCode = EXIT_CODES[await run({ ...invocation, ...wiring })].code
   })
   // Make commander throw instead of exiting. Deeper subcommands are created later, and inherit these settings.
   for (const command of [program, ...program.commands])

@@ -4,12 +4,11 @@ import { EventEmitter } from 'node:events'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PassThrough } from 'node:stream'
-import { afterAll, beforeAll, vi } from 'vitest'
-import type { ChosenCluster } from '../../src/operations/world.ts'
+import { beforeAll } from 'vitest'
+import type { ChosenCluster, World } from '../../src/operations/world.ts'
 import { createTestFolder } from '../helpers/temp-folder.ts'
 
-const COMPOSE_WORLD = '../../src/cli/wiring/compose-world.ts'
-
+/** These load late, so that a test file can replace a module first. */
 const loadModules = async () => ({
   ...(await import('../../src/cli/main.ts')),
   ...(await import('../../src/adapters/simulated/open.ts')),
@@ -24,7 +23,7 @@ export const useCommandLine = () => {
   let modules: Modules
   const clusters = new Map<string, ReturnType<Modules['startProcessLife']>>()
 
-  const composeWorld = async (chosen: ChosenCluster, access: string) => {
+  const composeWorld = async (chosen: ChosenCluster, access: string): Promise<World> => {
     const life = clusters.get(chosen.name)
     if (life === undefined) throw new Error(`${chosen.name} is not deployed`)
     const { ports, write, endpoints, lock, zookeeperServers: zookeeper } = life
@@ -40,15 +39,8 @@ export const useCommandLine = () => {
     }
   }
 
-  // Test files share their modules, so this file gets copies of its own.
   beforeAll(async () => {
-    vi.resetModules()
-    vi.doMock(COMPOSE_WORLD, () => ({ composeWorld }))
     modules = await loadModules()
-  })
-  afterAll(() => {
-    vi.doUnmock(COMPOSE_WORLD)
-    vi.resetModules()
   })
 
   return (names: readonly string[] = ['prod']) => {
@@ -92,7 +84,7 @@ export const useCommandLine = () => {
       }
       const host = Object.assign(new EventEmitter(), { stdin, stdout, stderr, env, exit })
       signals = host
-      await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process)
+      await modules.start(['node', 'kdr', ...line.split(' ')], host as unknown as NodeJS.Process, { composeWorld })
       // Backups are named by the second.
       for (const { ports } of clusters.values()) await ports.clock.sleep(2000)
       return { ...result, text: result.text.replaceAll(/\s+/g, ' ') }

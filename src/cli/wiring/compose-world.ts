@@ -265,6 +265,7 @@ export const composeWorld = async (
   invocation: Invocation,
   { getSurveyTimeout = (usual: Millis) => usual, waitsForPlatform = false, retriesLookup = true } = {},
 ): Promise<World> => {
+  if (invocation.composeWorld !== undefined) return invocation.composeWorld(chosen, access)
   const { env, interruption, terminal, options } = invocation
   const timeoutFlag = invocation.globals.timeout
   const deployment = options.deployment?.map((path) => resolve(path)) ?? chosen.settings.rebuild?.deployment ?? []

@@ -48,6 +48,9 @@ vi.doMock('../../../src/steps/restore/permissions.ts', async (load) => {
   return { ...real, selectAclsOfTopics, restoreAcls }
 })
 
+// The imports above have already loaded the real modules.
+vi.resetModules()
+
 const open = useCommandLine()
 
 it.each([

@@ -3,7 +3,7 @@
 import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { type ProcessLab, startCombinedLab, stopProcessLab } from '../real/harness.ts'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { openTestProducer } from '../real/test-producer.ts'
 
@@ -14,7 +14,7 @@ let lab: ProcessLab
 let flags: readonly string[]
 
 beforeAll(async () => {
-  lab = await startProcessLab(NAME, '4')
+  lab = await startCombinedLab(NAME)
   flags = ['--cluster', NAME, '--store', path.join(lab.sandbox.home, 'backups')]
   const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) {

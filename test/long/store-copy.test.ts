@@ -8,7 +8,7 @@ import { findClosedAddress } from '../helpers/closed-address.ts'
 import { installIntoCache } from '../lab/install.ts'
 import { PROJECT_ROOT, readPage } from '../manual/pages.ts'
 import { createUserShell } from '../manual/shell.ts'
-import { startProcessLab, stopProcessLab } from '../real/harness.ts'
+import { startCombinedLab, stopProcessLab } from '../real/harness.ts'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
@@ -24,7 +24,7 @@ it('keeps a copy that restores every record after the original is emptied', asyn
     ...['micromamba', 'create', '-qy', '-p', folder, '-c', 'conda-forge'],
     `rclone=${RCLONE_VERSION}`,
   ])
-  const [shell, lab] = [createUserShell({}), await startProcessLab('copied', '4')]
+  const [shell, lab] = [createUserShell({}), await startCombinedLab('copied')]
   onTestFinished(() => stopProcessLab(lab).finally(shell.remove))
   const [store, copy] = [path.join(shell.home, 'store'), path.join(shell.home, 'copy')]
   mkdirSync(store)

@@ -2,9 +2,10 @@
 import { mkdirSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { findLab } from '../../src/lab/labs.ts'
+import type { LabControllerMode } from '../../src/lab/properties.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { type Corpus, type CorpusSnapshot, openCorpus } from './corpus/corpus.ts'
-import { createSandbox, type KdrResult, type KdrSandbox } from './harness.ts'
+import { createSandbox, type KdrResult, type KdrSandbox, startCustomLab } from './harness.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 
 /** Matches archives only: the lock has a partial file too, before kdr reads the cluster. */
@@ -61,7 +62,11 @@ export interface BackupHarness {
   clear(): Promise<void>
 }
 
-export const openBackupHarness = async (kafka: LabVersion): Promise<BackupHarness> => {
+/** With KRaft, the brokers are also the controllers, which halves the JVMs. A test that stops a broker passes `own`. */
+export const openBackupHarness = async (
+  kafka: LabVersion,
+  controllers: LabControllerMode = kafka === '3.5' ? 'own' : 'combined',
+): Promise<BackupHarness> => {
   const sandbox = createSandbox()
   const corpus = await openCorpus(kafka)
   const store = path.join(sandbox.home, 'store')
@@ -74,7 +79,7 @@ export const openBackupHarness = async (kafka: LabVersion): Promise<BackupHarnes
     return JSON.parse(result.out)
   }
   const up = async (name: string): Promise<readonly string[]> => {
-    await runJson(['lab', 'up', '--name', name, '--kafka', kafka, '--empty'])
+    await startCustomLab(sandbox, name, { kafka, controllers })
     return getBootstrap(name)
   }
   const down = async (name: string): Promise<void> => {

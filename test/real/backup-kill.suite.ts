@@ -21,7 +21,7 @@ interface KillCounts {
 
 /** Slow enough that a kill can hit every phase. */
 const RATE_FLAGS = ['--rate', '12MB']
-const SEED = Number(process.env['KDR_SEED'] ?? Date.now() % 1_000_000)
+const SEED = Number(process.env['KDR_SEED'] ?? process.env['KDR_TURN'] ?? 1)
 
 /** mulberry32. */
 const createSeededRandom = (seed: number) => {
@@ -51,7 +51,7 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
     let seconds = { create: 0, restore: 0 }
 
     beforeAll(async () => {
-      backups = await openBackupHarness(kafka)
+      backups = await openBackupHarness(kafka, 'own')
       original = await backups.upWithCorpus(name)
     })
     afterAll(() => backups?.clear())

@@ -2,7 +2,7 @@
 // is lost or doubled.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import { type ProcessLab, startCombinedLab, stopProcessLab } from './harness.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { openTestProducer } from './test-producer.ts'
 
@@ -13,7 +13,7 @@ let lab: ProcessLab
 let flags: readonly string[]
 
 beforeAll(async () => {
-  lab = await startProcessLab(NAME, '4')
+  lab = await startCombinedLab(NAME)
   flags = ['--store', path.join(lab.sandbox.home, 'backups')]
   const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) {

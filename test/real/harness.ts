@@ -13,10 +13,13 @@ import { systemClock } from '../../src/adapters/system/clock.ts'
 import { createFileReader } from '../../src/adapters/system/file-reader.ts'
 import { openZooKeeper } from '../../src/adapters/zookeeper/open-zookeeper.ts'
 import { findLab } from '../../src/lab/labs.ts'
+import { startLab } from '../../src/lab/lifecycle.ts'
+import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import type { PartitionRow } from '../../src/model/partitions.ts'
 import type { PlatformReader, PlatformWriter } from '../../src/ports/platform.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
 import { recordLabsFolder } from '../lab/leftovers.ts'
+import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { expectExit } from './kdr-run.ts'
 import { newDeadline } from './waiting.ts'
 
@@ -240,6 +243,30 @@ export const startProcessLab = async (
     0,
     `kdr lab up --name ${name}`,
   )
+  const clients = openLabClients(sandbox, name)
+  await createOrdersTopic(clients)
+  return { sandbox, name, clients }
+}
+
+/** Starts an empty lab for which `kdr lab up` has no flags. */
+export const startCustomLab = async (
+  sandbox: KdrSandbox,
+  name: string,
+  options: Pick<LabUpOptions, 'kafka' | 'controllers' | 'brokerIds'>,
+): Promise<void> => {
+  const folders = {
+    home: getSandboxLabs(sandbox),
+    cache: KDR_CACHE_FOLDER,
+    kafkaHome: process.env['KAFKA_HOME'] ?? null,
+  }
+  const task = { progress: () => {}, signal: new AbortController().signal }
+  await startLab({ name, platform: 'process', ...options, ...folders, ...task })
+}
+
+/** Like `startProcessLab` on Kafka 4, with three JVMs instead of six. Use it for tests that stop no node. */
+export const startCombinedLab = async (name: string): Promise<ProcessLab> => {
+  const sandbox = createSandbox()
+  await startCustomLab(sandbox, name, { kafka: '4', controllers: 'combined' })
   const clients = openLabClients(sandbox, name)
   await createOrdersTopic(clients)
   return { sandbox, name, clients }

@@ -1,13 +1,18 @@
 // A lab of processes, for the scenario suites of test/lab.
 
 import path from 'node:path'
-import { startLab } from '../../src/lab/lifecycle.ts'
 import type { LabUpOptions } from '../../src/lab/setup-claims.ts'
 import { KAFKA_RELEASES } from '../../src/lab/versions.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { KDR_CACHE_FOLDER } from '../lab/real-lab.ts'
 import { createLabFaults, openTestLedger, type TestLab } from '../lab/test-lab.ts'
-import { createSandbox, getSandboxLabs, openLabClients, startProcessLab, stopProcessLab } from './harness.ts'
+import {
+  createSandbox,
+  getSandboxLabs,
+  openLabClients,
+  startCustomLab,
+  startProcessLab,
+  stopProcessLab,
+} from './harness.ts'
 import { newDeadline } from './waiting.ts'
 
 const NODE_PREFIXES = { broker: 'kafka', zookeeper: 'zk', controller: 'ctl' } as const
@@ -34,9 +39,7 @@ export const openCustomTestLab = async (
   options: Pick<LabUpOptions, 'kafka' | 'controllers' | 'brokerIds'>,
 ): Promise<ProcessTestLab> => {
   const sandbox = createSandbox()
-  const folders = { home: getSandboxLabs(sandbox), cache: KDR_CACHE_FOLDER, kafkaHome: null }
-  const task = { progress: () => {}, signal: new AbortController().signal }
-  await startLab({ name, platform: 'process', ...options, ...folders, ...task })
+  await startCustomLab(sandbox, name, options)
   return toTestLab({ sandbox, name, clients: openLabClients(sandbox, name) }, options.kafka)
 }
 

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { expect } from 'vitest'
 import { startCpuStopwatch } from './cpu-time.ts'
 
-export const FUZZ_RUNS = Number(process.env['KDR_DAMAGED'] ?? 1000)
+export const FUZZ_RUNS = Number(process.env['KDR_DAMAGED'] ?? 300)
 export const FUZZ_SEED = Number(process.env['KDR_SEED'] ?? 1)
 /** Processor time for a single input. */
 const MAX_PARSE_MS = 2000

@@ -10,6 +10,7 @@ import { encodeBatches } from '../../src/model/batches/records.ts'
 import { days, hours, minutes, seconds } from '../../src/units.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
+import { chooseSeeds } from '../helpers/repetitions.ts'
 import { openSimulation } from '../simulated/harness.ts'
 import { operate } from '../simulated/operations.ts'
 import { composeRestore } from '../simulated/restore-setup.ts'
@@ -39,8 +40,7 @@ export interface LifeCluster extends Pick<Simulation, 'ports' | 'write' | 'endpo
 
 /** KDR_SEED=7,12 names the seeds, and KDR_SEEDS gives their number. */
 export const chooseLifeSeeds = (count: number): readonly number[] =>
-  process.env['KDR_SEED']?.split(',').map(Number) ??
-  Array.from({ length: Number(process.env['KDR_SEEDS'] ?? count) }, (_, at) => at + 1)
+  chooseSeeds(Number(process.env['KDR_SEEDS'] ?? count))
 
 const STEPS = 60
 const RESTORES = 2

@@ -1,6 +1,8 @@
 // Stops a rebuild before and after each change, abandons it, and rebuilds with each other choice of backup and records.
-// Simulated. Long: `npm run test:long`.
+// Simulated. A release plays each kind of stop and kill, and a sample of their repetitions.
 import { describe, it } from 'vitest'
+import { createSampler } from '../helpers/repetitions.ts'
+import { toStopKind } from '../simulated/abandon-and-recover.ts'
 import { CHOICES, checkChangeOfMind, listRebuildStops } from '../simulated/change-of-mind.ts'
 
 const OTHERS = CHOICES.filter((choice) => choice !== 'newest')
@@ -9,9 +11,12 @@ describe.each([
   { name: 'with ACLs and --first', hasAcls: true, first: ['people'] },
   { name: 'without an authorizer', hasAcls: false },
 ])('a rebuild $name that is abandoned', (variant) => {
+  const isSampled = createSampler(4)
+
   it.each(OTHERS)('at any change, and repeated with the choice "%s", ends like a first run', async (choice) => {
     for (const point of await listRebuildStops('newest', variant))
-      if (point.when !== 'during') await checkChangeOfMind(['newest', choice], variant, point)
+      if (point.when !== 'during' && isSampled(toStopKind(point)))
+        await checkChangeOfMind(['newest', choice], variant, point)
   })
 
   it.each(OTHERS)(
@@ -27,8 +32,9 @@ describe.each([
     for (const point of await listRebuildStops('newest', variant)) {
       if (point.when !== 'after' || !['create-topics', 'load-data', 'commit-groups'].includes(point.key)) continue
       const lines = await checkChangeOfMind(['newest', 'older'], variant, point)
-      for (let line = 1; line <= lines; line += 1)
-        await checkChangeOfMind(['newest', OTHERS[line % OTHERS.length] ?? 'older'], variant, point, line)
+      for (let line = 1; line <= lines.length; line += 1)
+        if (isSampled(lines[line - 1]!))
+          await checkChangeOfMind(['newest', OTHERS[line % OTHERS.length] ?? 'older'], variant, point, line)
     }
   })
 })

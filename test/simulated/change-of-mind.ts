@@ -179,14 +179,14 @@ export const listRebuildStops = async (choice: Choice, variant: Variant): Promis
 
 /**
  * Stops a rebuild, abandons it, and rebuilds with another choice. A topic that was open must stay as it was, and all
- * else must be as after a first run. Returns the number of lines in the journal of the abandon.
+ * else must be as after a first run. Returns the kind of each line in the journal of the abandon.
  */
 export const checkChangeOfMind = async (
   [from, to]: readonly [Choice, Choice],
   variant: Variant,
   point: StopPoint,
   killLine?: number,
-): Promise<number> => {
+): Promise<readonly string[]> => {
   const label = `${from} to ${to}, ${point.when} ${point.key}, line ${killLine}`
   const lost = await openChangeOfMind(variant)
   const [before, wanted] = [await describeFirstRun(from, variant), await describeFirstRun(to, variant)]

@@ -26,6 +26,8 @@ interface Call {
 export interface DisturbedCall extends Call {
   readonly index: number
   readonly how: Disturbance
+  /** The number of tasks that make this call. Every survey repeats the common calls, and a rare one has its own code. */
+  readonly tasks: number
 }
 
 /** A real adapter ends each request by itself, also one that its caller no longer waits for. */
@@ -118,7 +120,9 @@ export const planDisturbances = async (id: string, seed: number) => {
     // A run does not wait a minute for a Kafka that has never answered it.
     const isFirstContact = call.task === usual.calls.find(({ task }) => task !== '')?.task
     const ways: Disturbance[] = isFirstContact ? ['fails', 'times out'] : ['fails', 'times out', 'is silent for 60 s']
-    return [...ways, ...(call.isChange ? (['loses its answer'] as const) : [])].map((how) => ({ ...call, index, how }))
+    if (call.isChange) ways.push('loses its answer')
+    const tasks = [...repetitions.keys()].filter((key) => key.endsWith(` ${call.name}`)).length
+    return ways.map((how) => ({ ...call, index, how, tasks }))
   })
   /** Describes each of these runs that ends differently from the undisturbed one. */
   const listDifferences = async (chosen: readonly DisturbedCall[]): Promise<string[]> => {

@@ -6,10 +6,10 @@ import { createSeededRandom, type SeededRandom } from '../../../src/adapters/sim
 import type { RunEvent } from '../../../src/engine/events.ts'
 import type { PairRunKind } from '../../../src/model/pair/pair.ts'
 import { seconds } from '../../../src/units.ts'
+import { chooseSeeds } from '../../helpers/repetitions.ts'
 import { SimPair } from '../pair.ts'
 
-const ONE = process.env['KDR_SEED']
-const SEEDS = Array.from({ length: ONE ? 1 : Number(process.env['KDR_SEEDS'] ?? 3) }, (_, at) => Number(ONE ?? 1) + at)
+const SEEDS = chooseSeeds(Number(process.env['KDR_SEEDS'] ?? 3))
 
 const FAULTS: Readonly<Record<string, (pair: SimPair, random: SeededRandom) => Promise<unknown>>> = {
   'a frozen link': (pair, random) => pair.losePrimary(random.between(0, seconds(20))),

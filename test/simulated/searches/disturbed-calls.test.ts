@@ -1,6 +1,7 @@
 // A sample of the disturbed calls. test/long/disturbed-calls.test.ts plays all of them.
 
 import { expect, it } from 'vitest'
+import { groupBy } from '../../../src/collections.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { StepResolution } from '../../../src/engine/step.ts'
 import { act, decide, nothingUnless, type Step } from '../../../src/engine/step.ts'
@@ -9,13 +10,26 @@ import { explainUnread } from '../../../src/model/facts.ts'
 import type { ReadWorld } from '../../../src/ports/world.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { FIVE_SCENARIOS, planDisturbances, SEED } from '../disturbed-calls.ts'
+import { type DisturbedCall, FIVE_SCENARIOS, planDisturbances, SEED } from '../disturbed-calls.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+
+/** A call is rare if at most this many tasks make it. */
+const RARE_TASKS = 2
+const disturbedNames = new Set<string>()
+
+/** Chooses one disturbance for each rare call of each task, and for each common call one in all scenarios. */
+const sampleCalls = (cases: readonly DisturbedCall[]): readonly DisturbedCall[] =>
+  [...groupBy(cases, ({ index }) => index).values()].flatMap((ways, at) => {
+    const call = ways[(at + SEED) % ways.length]!
+    const isChosen = call.tasks <= RARE_TASKS || !disturbedNames.has(call.name)
+    disturbedNames.add(call.name)
+    return isChosen ? call : []
+  })
 
 it.each(FIVE_SCENARIOS)('%s ends as usual if one call is disturbed', async (id) => {
   const { cases, usualEnding, listDifferences } = await planDisturbances(id, SEED)
   expect(usualEnding).toMatch(/^ok/)
-  expect(await listDifferences(cases.filter((_, at) => (at + SEED) % 44 === 0))).toEqual([])
+  expect(await listDifferences(sampleCalls(cases))).toEqual([])
 })
 
 it('gives up neither the fence nor a user after a missed answer', async () => {

@@ -2,20 +2,20 @@
 // nothing.
 
 import { expect, it } from 'vitest'
-import { countSeeds } from '../../helpers/repetitions.ts'
+import { chooseSeeds, countSeeds } from '../../helpers/repetitions.ts'
 import { followDiagnosis, listRecoveryProblems } from '../follow-diagnosis.ts'
 import { drawIncidentPlan, injectIncidents } from '../incidents.ts'
 
-const SEEDS = countSeeds(120)
+const SEEDS = chooseSeeds(countSeeds(120))
 /** A test each, so that a night that fails hides no more than these. */
 const TOGETHER = 25
 
-const starts = Array.from({ length: Math.ceil(SEEDS / TOGETHER) }, (_, at) => at * TOGETHER + 1)
+const starts = SEEDS.filter((_, at) => at % TOGETHER === 0)
 
 it.each(starts)(
   'recovers from random incidents by following the advice of kdr diagnose, starting with seed %i',
   async (start) => {
-    for (let seed = start; seed < Math.min(start + TOGETHER, SEEDS + 1); seed += 1) {
+    for (const seed of SEEDS.slice(SEEDS.indexOf(start)).slice(0, TOGETHER)) {
       const plan = drawIncidentPlan(seed)
       const { simulation, injected } = await injectIncidents(plan)
       for (const { repair } of injected) repair(simulation)

@@ -2,23 +2,21 @@
 // news is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
 
 import { describe, expect, it } from 'vitest'
-import { countSeeds } from '../../helpers/repetitions.ts'
+import { chooseSeeds, countSeeds } from '../../helpers/repetitions.ts'
 import { drawChaosCase, drawNineBrokerCase, runChaosCase } from '../chaos.ts'
 import { FOLDER_INCIDENTS } from '../incidents.ts'
 import { withoutDiskComparison, withoutLossCounting } from '../mutants.ts'
 
-const ONE = process.env['KDR_SEED']
 const ALL_SEEDS = 300
 const CI_SEEDS = ALL_SEEDS / 3
-const COUNT = ONE === undefined ? countSeeds(ALL_SEEDS) : 1
-const FIRST = Number(ONE ?? 1)
+const SEEDS = chooseSeeds(countSeeds(ALL_SEEDS))
 /** A test each, so that a night that fails hides no more than these. */
 const TOGETHER = 50
 
 describe('random incidents', () => {
-  const starts = Array.from({ length: Math.ceil(COUNT / TOGETHER) }, (_, at) => FIRST + at * TOGETHER)
+  const starts = SEEDS.filter((_, at) => at % TOGETHER === 0)
   it.each(starts)('break no safety invariant, starting with seed %i', async (start) => {
-    for (let seed = start; seed < Math.min(start + TOGETHER, FIRST + COUNT); seed += 1) {
+    for (const seed of SEEDS.slice(SEEDS.indexOf(start)).slice(0, TOGETHER)) {
       const chaosCase = drawChaosCase(seed)
       const { story, result, problems } = await runChaosCase(chaosCase)
       expect(problems, `seed ${seed}, ${chaosCase.scenario} ended ${result?.outcome}: ${story.join('; ')}`).toEqual([])
@@ -27,10 +25,9 @@ describe('random incidents', () => {
 })
 
 describe('random outages of nine brokers', () => {
-  const count = ONE === undefined ? countSeeds(16) : 1
   // With seed 410, only a disk that kdr may not read has the last record of a partition. With 376, a broker has led
   // with an empty log for two epochs.
-  it.each([...new Set([...Array.from({ length: count }, (_, at) => FIRST + at), 376, 410])])(
+  it.each([...new Set([...chooseSeeds(countSeeds(16)), 376, 410])])(
     'break no safety invariant with seed %i',
     async (seed) => {
       const { story, result, problems } = await runChaosCase(drawNineBrokerCase(seed))

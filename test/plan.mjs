@@ -1,85 +1,60 @@
-// Which tests each command runs. A tier is one call of vitest: its files, what it needs of the machine, and its time on
-// two cores. Every test file is in exactly one tier: what `npm test` and CI do not name is a long test.
+// Which tests each command runs, by the table in test/schedule.mjs. A tier is one call of vitest: its files, what it
+// needs of the machine, and its minutes on two cores.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { readLongDurations } from './long-results.mjs'
+import { SCHEDULE } from './schedule.mjs'
 import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
+
+const ROOT = path.join(import.meta.dirname, '..')
 
 const TEST_FILES = readdirSync(import.meta.dirname, { recursive: true })
   .filter((file) => file.endsWith('.test.ts'))
   .map((file) => path.join('test', file))
   .sort()
 
-const assigned = new Set()
+/** Lists the files that match a pattern, as `unit/*` or `real/(drill|manual)`. Throws if there is none. */
+export const matchTestFiles = (pattern, files = TEST_FILES) => {
+  const matcher = new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
+  const matches = files.filter((file) => matcher.test(file))
+  if (matches.length === 0) throw new Error(`test/schedule.mjs: no test file is left for ${pattern}`)
+  return matches
+}
 
-const toMatcher = (pattern) => new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
+/** Returns each file with its row, and with its `fileTurn` in a row whose files take turns. */
+export const scheduleFiles = (files, schedule = SCHEDULE) => {
+  const left = new Set(files)
+  const take = (pattern) => matchTestFiles(pattern, [...left]).filter((file) => left.delete(file))
+  const scheduled = schedule.flatMap((row) =>
+    (row.fileTurns ?? [row.files]).flatMap((patterns, fileTurn) =>
+      patterns.flatMap(take).map((file) => ({ ...row, file, fileTurn })),
+    ),
+  )
+  if (left.size > 0) throw new Error(`test/schedule.mjs has no row for ${[...left].join(', ')}`)
+  return scheduled
+}
 
-/** Takes the files that match a pattern, as `unit/*` or `real/(drill|manual)`, unless an earlier call has taken them. */
-const take = (...patterns) =>
-  patterns.flatMap((pattern) => {
-    const matcher = toMatcher(pattern)
-    const files = TEST_FILES.filter((file) => matcher.test(file) && !assigned.has(file))
-    if (files.length === 0) throw new Error(`test/plan.mjs: no test file is left for ${pattern}`)
-    for (const file of files) assigned.add(file)
-    return files
-  })
+const SCHEDULED = scheduleFiles(TEST_FILES)
 
-// They depend most on the version of Node, so they stay on the one that started the tests.
-const BUNDLE_FILES = take(
-  'bundle/*',
-  'unit/cli/replaced',
-  'unit/backup/(write/write-archive|verify/worker-results|shards/worker)',
-)
+const defineTier = (name, tier) => ({
+  name,
+  ...tier,
+  files: SCHEDULED.flatMap((row) => (row.tier === name ? row.file : [])),
+})
 
-// Without real servers, but too slow for `npm test`.
-const SLOW_FILES = take(
-  // They start kdr or other programs many times.
-  'unit/cli/(edge|foreign-text|silent|odd-past|commands/backup/backup|commands/backup-drill|commands/unreachable|commands/escalate|commands/completion|*/policies)',
-  'unit/cli/commands/readiness/install/environment',
-  'unit/cli/commands/(show|same-numbers|recover/assume-failure|config/command-config|config/own-steps|runs/simulated)',
-  'unit/adapters/process/(rebuild|control)',
-  'unit/adapters/s3/aws-settings',
-  'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images)',
-  'unit/model/memory-heap-growth',
-  'unit/cli/(help|run/team-runs|commands/backup/verify/in-cluster)',
-  'released/(commands|opens-*)',
-  // They write or damage many archives.
-  'unit/backup/(protect/chains|protect/year|read/unlisted-archives)',
-  'unit/backup/(create/create-backup|stored-files|damage|any-size|prune/remove|format/encryption)',
-  // They search through random histories or damaged input.
-  'unit/backup/(merge/random-histories|merge/merge-archives|create/cut|damaged-parsers)',
-  'unit/(adapters/damaged-answers|config/parse-damaged)',
-  'unit/(model/batches/batch-damaged|model/batches/repack-random|survey/mirror/positions|backup/shards/plan-shards-racks)',
-  // They wait for real timeouts.
-  'unit/adapters/(kafka/connection/link-sessions|kafka/connection/tokens|http/client|kubernetes/disks/claims)',
-  // Only a new Node has the fault that it looks for.
-  'unit/adapters/http/proxy',
-  // They play hundreds of runs.
-  'unit/(scenarios/diagnose|report/report|report/report-result)',
-  // Their backups use real threads.
-  'simulated/*/(quorum-rebuild|missing-data|advice|protect|schema-ids|recover-topic|endings|complete-loss*|restore-(shards|operators|backup|other-choice))',
-  'simulated/*/(planted-mistakes|reset-ways-out|shrunken-logs|write-test)',
-  'simulated/*/(abandon*|protect-after-restore|restore-quotas|left-changes|assumed-grants|expired-lock)',
-  'simulated/*/(restore-(broker-failure|client-state)|recover-data-history|diagnose-(clients|unfinished-restore))',
-)
+const defineTiers = (tiers) =>
+  Object.fromEntries(Object.entries(tiers).map(([name, tier]) => [name, defineTier(name, tier)]))
 
-// Hundreds of runs in virtual time, so a busy machine does not change their results.
-const SIMULATION_FILES = take(
-  'simulated/*/(failover|failover-(setups|guards|edges|seeds)|multi-broker|folders|ordinals|dead-ends)',
-  'simulated/*/(diagnose-screen|running-brokers|impolite-majorities|hidden-facts|power-cut|start-groups|ordered-pods)',
-  'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
-  'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
-  'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|all-nodes|expired-certificates)',
-  'simulated/*/(*kill|disturbed-calls|seeds|life|random-faults|home|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
-)
+const USUAL = defineTiers({
+  // Many unit tests wait for a process or a timer, which leaves room for a third worker.
+  unit: { minutes: 3, workers: 3 },
+  simulated: { minutes: 2, workers: 2 },
+  drill: { minutes: 2, workers: 1, ...NEEDS_KAFKA },
+})
 
-// Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
-const USUAL = [
-  { name: 'unit', minutes: 3, workers: 2, files: take('unit/*', 'manual/*', 'released/*') },
-  { name: 'simulated', minutes: 2, workers: 2, files: take('simulated/*', 'contract/simulated') },
-  { name: 'drill', minutes: 1, workers: 1, ...NEEDS_KAFKA, files: take('real/drill') },
-]
+/** The drill runs beside the simulated tests, whose virtual time a busy machine does not change. */
+const USUAL_STAGE = [[USUAL.simulated, USUAL.unit], [USUAL.drill]]
 
 /**
  * The Node of kdr's image, on which the tests run faster than on Node 20. A tier without `nodeVersion` runs on the
@@ -87,88 +62,83 @@ const USUAL = [
  */
 const FAST_NODE = '24'
 
-const CI = {
-  slow: { minutes: 13, workers: 2, nodeVersion: FAST_NODE, files: SLOW_FILES },
-  bundle: { minutes: 4, workers: 1, files: BUNDLE_FILES },
-  real: {
-    minutes: 14,
-    workers: 2,
-    raisesPriority: true,
-    nodeVersion: FAST_NODE,
-    ...NEEDS_KAFKA,
-    files: take(
-      'real/(every-scenario-4|complete-loss|failover-drill|multi-broker-emptied-replica|released-4)',
-      'real/(backup-round-trip|backup-stores|complete-loss-clients|random-faults)',
-      'real/(installed|alerts|printed-commands|terminal|closed-terminal|screen|secrets|managed-service|client-properties)',
-    ),
-  },
-  hosts: { minutes: 3, workers: 1, ...HOSTS, files: take('hosts/*') },
-  runbook: { minutes: 3, workers: 1, ...DOCKER, files: take('deployments/runbook') },
-  pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
-  docker: { minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
-  contract: {
-    minutes: 3,
-    workers: 1,
-    ...NEEDS_KAFKA,
-    files: take('contract/real-(directory|kafka-requests|released-leases|s3|system)'),
-  },
-  kubernetes: {
-    minutes: 10,
-    workers: 1,
-    nodeVersion: FAST_NODE,
-    ...KUBERNETES,
-    files: take('kubernetes/(recovery|image|kubeconfig|manifests|permissions|readiness|routes|strimzi)'),
-  },
-}
-
-const toLane = (...names) => names.map((name) => ({ name, ...CI[name] }))
+const CI = defineTiers({
+  slow: { minutes: 11, workers: 2, nodeVersion: FAST_NODE },
+  bundle: { minutes: 3, workers: 1 },
+  // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
+  real: { minutes: 8, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
+  hosts: { minutes: 3, workers: 1, ...HOSTS },
+  pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM },
+  docker: { minutes: 2, workers: 1, ...DOCKER },
+  contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA },
+  kubernetes: { minutes: 7, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
+})
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
 const CI_STAGES = [
-  [toLane('slow'), toLane('hosts', 'bundle')],
-  [toLane('real')],
-  [toLane('runbook'), toLane('pages')],
-  [toLane('kubernetes'), toLane('docker', 'contract')],
+  [[CI.slow], [CI.hosts, CI.bundle, CI.pages]],
+  [[CI.real]],
+  [[CI.kubernetes], [CI.docker, CI.contract]],
 ]
 
-/** Takes the processor time that the last stages leave while they wait. The earlier stages leave none. */
-const BACKGROUND = {
-  name: 'simulations',
-  startsBeside: 'runbook',
-  minutes: 6,
+/** Takes the processor time that the last stage leaves while it waits. The earlier stages leave none. */
+const BACKGROUND = defineTier('simulations', {
+  startsBeside: 'kubernetes',
+  minutes: 5,
   workers: 2,
   nodeVersion: FAST_NODE,
-  files: SIMULATION_FILES,
+})
+
+const SWEEPS = defineTier('sweeps', { minutes: 6, workers: 2, nodeVersion: FAST_NODE })
+
+/** These variables replace the samples of CI by all cases. */
+const EXHAUSTIVE_ENV = {
+  KDR_KILLS: 'all',
+  KDR_ENDINGS: 'all',
+  KDR_PAIRS: 'all',
+  KDR_DISASTERS: 'all',
+  KDR_DAMAGED: '1000',
 }
 
-const LONG_SECONDS = readLongDurations(path.join(import.meta.dirname, '..'))
-/** The time that counts for a file until it has been measured. */
-const UNMEASURED_SECONDS = 900
+const LONG_ROWS = SCHEDULED.filter(({ tier }) => tier === undefined)
 
-const withFiles = (tier, files) => {
-  const seconds = files.reduce((sum, file) => sum + (LONG_SECONDS.get(file) ?? UNMEASURED_SECONDS), 0)
-  return { ...tier, files, minutes: Math.ceil(seconds / 60) }
+/** A long test belongs to the first of these tiers whose `paths` match it. */
+const LONG_TIERS = [
+  { name: 'long-docker', paths: /docker|deployments\/runbook/, ...DOCKER },
+  { name: 'long-kubernetes', paths: /kubernetes/, ...KUBERNETES },
+  { name: 'long-hosts', paths: /-hosts\./, ...HOSTS },
+  { name: 'long-process', paths: /./, ...NEEDS_KAFKA },
+]
+
+const LONG_SECONDS = readLongDurations(ROOT)
+/** The median of the measured files counts for a file until it has been measured. */
+const UNMEASURED_SECONDS = [...LONG_SECONDS.values()].sort((a, b) => a - b)[LONG_SECONDS.size >> 1]
+
+/** A part of a file has a name of its own in the results, so that it never counts as the whole file. */
+const namePart = (file) => `${file} (part)`
+
+export const LONG_NAMES = LONG_ROWS.flatMap(({ file, titleTurns, share }) =>
+  (titleTurns ?? share) ? [file, namePart(file)] : file,
+)
+
+/** A job is one call of vitest for a long test file. */
+const toWholeJob = ({ file }) => ({ name: file, file, seconds: LONG_SECONDS.get(file) ?? UNMEASURED_SECONDS })
+
+/** Matches the titles of this turn, and those that belong to no turn. */
+const selectTitles = (titleTurns, turn) =>
+  `^(?:.*(?:${titleTurns[turn % titleTurns.length]})|(?!.*(?:${titleTurns.join('|')})))`
+
+const toReleaseJob = (row, turn) => {
+  const { file, titleTurns, share = titleTurns && 1 / titleTurns.length } = row
+  if (share === undefined) return toWholeJob(row)
+  return {
+    name: namePart(file),
+    file,
+    seconds: LONG_SECONDS.get(namePart(file)) ?? toWholeJob(row).seconds * share,
+    ...(titleTurns ? { titles: selectTitles(titleTurns, turn) } : {}),
+    env: { KDR_TURN: String(turn) },
+  }
 }
-
-const LONG = [
-  { name: 'long-docker', ...DOCKER, files: take('*docker*') },
-  { name: 'long-kubernetes', ...KUBERNETES, files: take('*kubernetes*') },
-  { name: 'long-hosts', ...HOSTS, files: take('long/*-hosts') },
-  { name: 'long-process', ...NEEDS_KAFKA, files: take('*') },
-].map((tier) => withFiles({ ...tier, nodeVersion: FAST_NODE }, tier.files))
-
-/**
- * What a release runs in Docker and on Kubernetes: a drill of every scenario in one mode, the tests of the adapters,
- * and one file for each feature that no drill reaches. On processes and hosts, it runs every long test.
- */
-const RELEASE_PLATFORM_FILES = [
-  'long/(every-scenario|failover|complete-loss-from-nothing)-*',
-  'docker/*',
-  'kubernetes/(?!drills)*',
-  'long/(manual-getting-started|strimzi-combined|lock-lease|complete-loss-workers)-*',
-].map(toMatcher)
-
-const isInRelease = (file) => !/docker|kubernetes/.test(file) || RELEASE_PLATFORM_FILES.some((each) => each.test(file))
 
 /** Each lane runs the files of its lab, then those of processes that no other lane has begun. */
 const toLongLanes = (tiers) =>
@@ -176,45 +146,67 @@ const toLongLanes = (tiers) =>
     .map((own) => tiers.filter(({ name, lab }) => name === own || lab === undefined))
     .filter((lane) => lane.length > 0)
 
-const planLongFiles = (isChosen) => {
-  const tiers = LONG.map((tier) => withFiles(tier, tier.files.filter(isChosen)))
+/** The `files` of a long tier are the names of its jobs. */
+const planLongJobs = (jobs) => {
+  const tiers = LONG_TIERS.map((tier) => {
+    const own = jobs.filter(({ file }) => LONG_TIERS.find(({ paths }) => paths.test(file)) === tier)
+    const minutes = Math.ceil(own.reduce((sum, { seconds }) => sum + seconds, 0) / 60)
+    return { ...tier, nodeVersion: FAST_NODE, minutes, jobs: own, files: own.map(({ name }) => name) }
+  })
   return { isLong: true, stages: [toLongLanes(tiers.filter(({ files }) => files.length > 0))] }
 }
 
 const NODE_VERSIONS = ['20', '22', '24']
 
-const TIERS = [...USUAL, ...CI_STAGES.flat(2), BACKGROUND, ...LONG]
+const WHOLE_JOBS = LONG_ROWS.map(toWholeJob)
+
+const TIERS = [
+  ...Object.values(USUAL),
+  ...CI_STAGES.flat(2),
+  BACKGROUND,
+  SWEEPS,
+  ...new Set(planLongJobs(WHOLE_JOBS).stages.flat(2)),
+]
 
 /**
  * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
  * versions.
  */
 const planLongTests = (subjects) => {
-  if (subjects.length === 0) return { ...planLongFiles(() => true), skipsPassed: true, nodeVersions: NODE_VERSIONS }
-  const unknown = subjects.filter(
-    (subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))),
-  )
-  if (unknown.length > 0)
-    throw new Error(
-      `no long test has ${unknown.join(', ')} in its path:\n${LONG.flatMap(({ files }) => files).join('\n')}`,
-    )
+  if (subjects.length === 0) return { ...planLongJobs(WHOLE_JOBS), skipsPassed: true, nodeVersions: NODE_VERSIONS }
+  const files = WHOLE_JOBS.map(({ file }) => file)
+  const unknown = subjects.filter((subject) => subject !== 'node' && !files.some((file) => file.includes(subject)))
+  if (unknown.length > 0) throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${files.join('\n')}`)
   return {
-    ...planLongFiles((file) => subjects.some((subject) => file.includes(subject))),
+    ...planLongJobs(WHOLE_JOBS.filter(({ file }) => subjects.some((subject) => file.includes(subject)))),
     nodeVersions: subjects.includes('node') ? NODE_VERSIONS : [],
   }
 }
 
+/** The turn of a release is its minor version, so neither a commit nor the clock changes it. */
+const readTurn = () => Number(JSON.parse(readFileSync(path.join(ROOT, 'package.json'), 'utf8')).version.split('.')[1])
+
 /** With `--since COMMIT`, a file also counts as passed if it has passed at that commit or a later one. */
-const planRelease = (args) => {
+export const planRelease = (args, turn = readTurn()) => {
   const { since } = parseArgs({ args, options: { since: { type: 'string' } } }).values
-  return { ...planLongFiles(isInRelease), skipsPassed: true, since, startsLabs: true, nodeVersions: NODE_VERSIONS }
+  const rows = LONG_ROWS.filter(({ when }) => when === 'release')
+  const waiting = rows.filter(({ fileTurns, fileTurn }) => fileTurns && fileTurn !== turn % fileTurns.length)
+  const jobs = rows.filter((row) => !waiting.includes(row)).map((row) => toReleaseJob(row, turn))
+  const parts = jobs.filter(({ name, file }) => name !== file)
+  const leftOut = [
+    `${waiting.map(({ file }) => file).join(', ')}: it is not their turn (npm run test:long)`,
+    `a part of ${parts.map(({ file }) => file).join(', ')} (npm run test:long)`,
+    `${LONG_ROWS.length - rows.length} files that run only on request (npm run test:long)`,
+    'sweeps (npm run test:exhaustive)',
+  ]
+  return { ...planLongJobs(jobs), skipsPassed: true, since, startsLabs: true, nodeVersions: NODE_VERSIONS, leftOut }
 }
 
 /** The files of `npm test` that take 2 s or more. A file that the list does not know yet counts as quick. */
 const NOT_QUICK_LIST = path.join(import.meta.dirname, 'not-quick.txt')
 const NOT_QUICK = readFileSync(NOT_QUICK_LIST, 'utf8').split('\n')
 
-const WITHOUT_SERVERS = USUAL.filter(({ findObstacle }) => findObstacle === undefined).flatMap(({ files }) => files)
+const WITHOUT_SERVERS = [...USUAL.unit.files, ...USUAL.simulated.files]
 const isGuardTest = (file) => file.includes('guard')
 
 /** Writes that list again, from the seconds that each file of a whole `npm test` has taken. */
@@ -236,20 +228,24 @@ const QUICK = {
   workers: 2,
   files: [
     ...WITHOUT_SERVERS.filter((file) => isGuardTest(file) || !NOT_QUICK.includes(file)),
-    ...[...SLOW_FILES, ...SIMULATION_FILES].filter(isGuardTest),
+    ...[...CI.slow.files, ...BACKGROUND.files].filter(isGuardTest),
   ],
 }
 
+const LEFT_TO_RELEASE = 'sweeps (npm run test:exhaustive), and what takes hours (npm run test:long)'
+const CI_TIER_NAMES = [...Object.keys(CI), BACKGROUND.name].join(', ')
+
 const RUNS = {
-  quick: { stages: [[[QUICK]]] },
-  usual: { stages: [[USUAL]] },
-  rest: { stages: CI_STAGES, background: BACKGROUND },
-  all: { stages: [[USUAL], ...CI_STAGES], background: BACKGROUND },
+  quick: { stages: [[[QUICK]]], leftOut: ['the files in test/not-quick.txt, and real brokers (npm test)'] },
+  usual: { stages: [USUAL_STAGE], leftOut: [`${CI_TIER_NAMES} (npm run test:all), ${LEFT_TO_RELEASE}`] },
+  rest: { stages: CI_STAGES, background: BACKGROUND, leftOut: [LEFT_TO_RELEASE] },
+  all: { stages: [USUAL_STAGE, ...CI_STAGES], background: BACKGROUND, leftOut: [LEFT_TO_RELEASE] },
+  exhaustive: { stages: [[[CI.slow, BACKGROUND, SWEEPS]]], env: EXHAUSTIVE_ENV },
 }
 
 /**
- * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `long` and subjects, `release`, or
- * names of tiers.
+ * `args`: nothing (`npm test`), `quick`, `all`, `rest` (what CI adds to `npm test`), `exhaustive`, `long` and subjects,
+ * `release`, or names of tiers.
  */
 export const planTests = (args) => {
   const [first = 'usual', ...more] = args
@@ -277,18 +273,16 @@ export const estimateMinutes = (stages, runnable = stages.flat(2)) => {
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
-export const announcePlan = async ({ stages, background = [] }, { startsLabs }) => {
+export const announcePlan = async ({ stages, background = [], leftOut = [], env }, { startsLabs }) => {
   const chosen = [...new Set([stages, background].flat(3))]
   const obstacles = await Promise.all(
     chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))),
   )
   const runnable = chosen.filter((_, at) => obstacles[at] === null)
-  const total = estimateMinutes(stages, runnable)
-  console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${total} min on two cores`)
+  // The minutes of a tier are those of its samples.
+  const time = env ? 'with all their cases' : `about ${estimateMinutes(stages, runnable)} min on two cores`
+  console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; ${time}`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
-  if (chosen.includes(QUICK)) console.log('left out: the files in test/not-quick.txt, and real brokers (npm test)')
-  const leftOut = [...CI_STAGES.flat(2), BACKGROUND].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
-  if (leftOut.length > 0 && chosen.includes(USUAL[0]))
-    console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
+  for (const each of leftOut) console.log(`left out: ${each}`)
 }

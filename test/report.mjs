@@ -13,9 +13,13 @@ const listDiffLines = ({ diff }) =>
 const describeErrors = (errors) =>
   errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
 
+/** Whether `--testNamePattern` has left the test out. vitest reports it as skipped, like one that lacks a program. */
+const isLeftOut = ({ fullName, project }) =>
+  project.globalConfig.testNamePattern?.test(fullName.replaceAll(' > ', ' ')) === false
+
 const summarizeFile = (module) => {
   const failures = []
-  const counts = { passed: 0, skipped: 0 }
+  const counts = { passed: 0, skipped: 0, leftOut: 0 }
   const failed = (name, errors) => failures.push({ name, message: describeErrors(errors) })
   if (module.errors().length > 0) failed('the file', module.errors())
   for (const suite of module.children.allSuites())
@@ -23,7 +27,8 @@ const summarizeFile = (module) => {
   for (const test of module.children.allTests()) {
     const { state, errors } = test.result()
     if (state === 'failed') failed(test.fullName, errors)
-    else counts[state === 'passed' ? 'passed' : 'skipped'] += 1
+    else if (state === 'passed') counts.passed += 1
+    else counts[isLeftOut(test) ? 'leftOut' : 'skipped'] += 1
   }
   return { name: module.moduleId, seconds: Math.round(module.diagnostic().duration / 1000), ...counts, failures }
 }
@@ -37,6 +42,7 @@ export default class Report {
         seconds: 0,
         passed: 0,
         skipped: 0,
+        leftOut: 0,
         failures: [{ name: 'errors', message: describeErrors(unhandled) }],
       })
     writeFileSync(process.env.KDR_TEST_REPORT, JSON.stringify(files))

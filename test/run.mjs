@@ -7,7 +7,7 @@ import { constants, setPriority, tmpdir } from 'node:os'
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
 import { otherNode } from './other-node.mjs'
-import { announcePlan, planTests, saveNotQuickFiles } from './plan.mjs'
+import { announcePlan, LONG_NAMES, planTests, saveNotQuickFiles } from './plan.mjs'
 import { addProblem, addTierReport, listFileTimes, printSummary } from './summary.mjs'
 
 const args = process.argv.slice(2)
@@ -66,7 +66,13 @@ const spawnVitest = (node, args, env, { buffered, background }) =>
     const child = spawn(node, [vitest, 'run', ...args], {
       stdio: buffered ? ['ignore', 'pipe', 'pipe'] : 'inherit',
       cwd: root,
-      env: { ...process.env, ...env, KDR_TEST_LABS: labList, ...(background && { KDR_TEST_BACKGROUND: '1' }) },
+      env: {
+        ...process.env,
+        ...plan.env,
+        ...env,
+        KDR_TEST_LABS: labList,
+        ...(background && { KDR_TEST_BACKGROUND: '1' }),
+      },
       detached: background,
     })
     runningVitests.add(child)
@@ -102,23 +108,26 @@ const runFiles = async (
   return { ...addTierReport(name, report, status, seconds), seconds }
 }
 
-const longTiers = [...new Set(planTests(['long']).stages.flat(2))]
-const longResults = openLongResults(
-  root,
-  longTiers.flatMap(({ files }) => files),
-)
+const longResults = openLongResults(root, LONG_NAMES)
 
 const startedFiles = new Set()
 
 /** One process for each file, so that its result is kept when the run is stopped. */
-const runLongFiles = async ({ files, cleanUp }, options) => {
-  for (const file of files) {
-    if (startedFiles.has(file)) continue
-    startedFiles.add(file)
+const runLongFiles = async ({ files, jobs, cleanUp }, options) => {
+  for (const name of files) {
+    if (startedFiles.has(name)) continue
+    startedFiles.add(name)
+    const { file, titles, env } = jobs.find((job) => job.name === name)
     // After a failure the lab is broken, and every later test would wait for its timeout.
-    const outcome = await runFiles({ name: file, files: [file], workers: 1, flags: ['--bail=1'] }, options)
-    longResults.record(file, outcome)
-    if (file !== files.at(-1)) await cleanUp?.()
+    const flags = ['--bail=1', ...(titles === undefined ? [] : [`--testNamePattern=${titles}`])]
+    const outcome = await runFiles(
+      { name, files: [file], workers: 1, flags },
+      { ...options, env: { ...options.env, ...env } },
+    )
+    if (titles !== undefined && outcome.hasPassed && outcome.leftOut === 0)
+      addProblem(`${file} has no test of another turn: see its titleTurns in test/schedule.mjs`)
+    longResults.record(name, outcome)
+    if (name !== files.at(-1)) await cleanUp?.()
   }
 }
 
@@ -139,7 +148,7 @@ const runTier = async (tier, options) => {
     if (obstacle !== null) return reportNotRun(tier.name, obstacle)
     // Where npm cannot install that Node, the tier is only slower. Its heading names the version.
     const node = (tier.nodeVersion && otherNode(tier.nodeVersion)) ?? process.execPath
-    await (longTiers.some(({ name }) => name === tier.name) ? runLongFiles : runFiles)(tier, { node, env, ...options })
+    await (tier.jobs ? runLongFiles : runFiles)(tier, { node, env, ...options })
   } finally {
     restorePriority?.()
     await lab?.down()
@@ -186,8 +195,9 @@ for (const lanes of plan.stages) {
   if (lanes.flat().some(({ name }) => name === plan.background?.startsBeside))
     background = runTier(plan.background, { buffered: true, background: true })
   await Promise.all(
-    lanes.map(orderLane).map(async (lane) => {
-      for (const tier of lane) await runTier(tier, { buffered: lanes.length > 1 })
+    lanes.map(orderLane).map(async (lane, at) => {
+      // The first lane shows its progress, except among the long tests, whose lanes all print for hours.
+      for (const tier of lane) await runTier(tier, { buffered: lanes.length > 1 && (plan.isLong || at > 0) })
     }),
   )
 }

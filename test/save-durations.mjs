@@ -1,9 +1,6 @@
 // `npm run test:durations`: copies the times of the long tests that have passed here into test/long-durations.tsv.
 import path from 'node:path'
 import { openLongResults } from './long-results.mjs'
-import { planTests } from './plan.mjs'
+import { LONG_NAMES } from './plan.mjs'
 
-const longFiles = planTests(['long'])
-  .stages.flat(2)
-  .flatMap(({ files }) => files)
-openLongResults(path.join(import.meta.dirname, '..'), [...new Set(longFiles)]).saveDurations()
+openLongResults(path.join(import.meta.dirname, '..'), LONG_NAMES).saveDurations()

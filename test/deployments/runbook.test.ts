@@ -1,4 +1,4 @@
-// The part of the corpus that CI runs.
+// The part of the corpus that releases run.
 import { KILLED_BROKER, testDeployment } from './corpus.suite.ts'
 import { RUNBOOK } from './docker/rows.ts'
 

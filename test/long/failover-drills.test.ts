@@ -1,4 +1,4 @@
-// The failover drills on processes that CI leaves out: faults of the mirror, Connect, three brokers, Kafka 3.9, the
+// Variants of the failover drill on processes: faults of the mirror, Connect, three brokers, Kafka 3.9, the
 // default naming policy, and the planned switchover.
 import { afterAll, expect, it } from 'vitest'
 import { runFailoverDrill } from '../lab/failover-drill.ts'

@@ -1,4 +1,4 @@
-// The imitated services that CI leaves out, clusters that cannot take a restore, and a self-run cluster on which
+// Three further imitated services, clusters that cannot take a restore, and a self-run cluster on which
 // kdr lacks permissions.
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { LOGIN_PASSWORD, SCRAM_MODULE } from '../lab/secured-node.ts'

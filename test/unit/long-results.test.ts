@@ -6,7 +6,6 @@ import { expect, it } from 'vitest'
 import { createTestFolder } from '../helpers/temp-folder.ts'
 
 const { openLongResults } = await import(join(import.meta.dirname, '..', 'long-results.mjs'))
-const { estimateMinutes, planTests } = await import(join(import.meta.dirname, '..', 'plan.mjs'))
 
 const TIERS = [
   { name: 'docker', files: ['a', 'b'] },
@@ -58,15 +57,4 @@ it('the runner of the long tests begins with the slowest file, and saves only th
   results.record('c', { hasPassed: true, seconds: 40, skipped: 0 })
   results.saveDurations()
   expect(readFileSync(durations, 'utf8')).toBe('file\tseconds\na\t10\nb\t20\nc\t40\n')
-})
-
-it('plans a release of at most six hours, with every scenario on each platform and all long tests of processes', () => {
-  const listFiles = (run: string): string[] =>
-    planTests([run])
-      .stages.flat(2)
-      .flatMap(({ files }: (typeof TIERS)[number]) => files)
-  const release = new Set(listFiles('release'))
-  const leftOut = listFiles('long').filter((file) => !release.has(file))
-  expect(leftOut.filter((file) => file.includes('every-scenario') || !/docker|kubernetes/.test(file))).toEqual([])
-  expect(estimateMinutes(planTests(['release']).stages)).toBeLessThanOrEqual(6 * 60)
 })

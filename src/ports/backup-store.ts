@@ -36,8 +36,11 @@ export interface StoreSoftDelete {
   formatUndeleteCommand(since: Instant): string
 }
 
-/** A lifecycle rule that deletes the current objects whose names begin with `prefix`, at an age or from a date on. */
-export type ExpiryRule = { readonly id: string; readonly prefix: string } & (
+/**
+ * A lifecycle rule that deletes the current objects whose names begin with `prefix`, at an age or from a date on. With
+ * `archiveClass`, it moves them to that storage class instead, in which they cannot be read at once.
+ */
+export type ExpiryRule = { readonly id: string; readonly prefix: string; readonly archiveClass?: string } & (
   | { readonly days: number }
   | { readonly date: Instant }
 )
@@ -68,7 +71,7 @@ export interface BackupStoreReader {
   /** Like `list`, but in any order and with deleted objects. Omitted: the store keeps none. */
   readonly listVersions?: (prefix: string, signal: AbortSignal) => AsyncIterable<StoredVersion>
   readonly softDelete?: StoreSoftDelete
-  /** Lists the enabled rules. Omitted: kdr cannot read the rules of this kind of store. */
+  /** Lists the enabled rules. Throws if the store has rules that kdr cannot read. */
   readonly listExpiryRules?: (signal: AbortSignal) => Promise<readonly ExpiryRule[]>
   /** Set if the store's versions never tell when they were deleted. */
   readonly lacksDeletionTimes?: true

@@ -34,9 +34,9 @@ it('keeps a copy that restores every record after the original is emptied', asyn
   /** The first pass misses the file `missed`, as it does if a merge overtakes it. */
   const runScript = (missed = 'nothing') =>
     shell.run(`
-      kdr() { "${process.execPath}" "${PROJECT_ROOT}/bin/kdr.js" "$@"; }
+      kdr() { missed=nothing; "${process.execPath}" "${PROJECT_ROOT}/bin/kdr.js" "$@"; }
       missed=${missed}
-      rclone() { local skip=$missed; missed=nothing; "${rclone}/bin/rclone" "$@" --exclude "$skip"; }
+      rclone() { "${rclone}/bin/rclone" "$@" --exclude "$missed"; }
       ${script.replaceAll('/var/kafka-backups', store).replaceAll('/mnt/copy', copy)}`)
 
   const { kafka } = lab.clients

@@ -3,7 +3,7 @@
 import type { Readable } from 'node:stream'
 import type { BlobItem, ContainerListBlobHierarchySegmentResponse } from '@azure/storage-blob'
 import { omitUndefined } from '../../collections.ts'
-import { onCode } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { BackupStore, StoredObject, StoreSoftDelete } from '../../ports/backup-store.ts'
 import { days, formatInstant } from '../../units.ts'
@@ -16,6 +16,14 @@ import { type AzureConnection, type AzureStoreOptions, connectToAzure } from './
  * requires the key to be a valid C# identifier.
  */
 const MARK_KEY = 'kdrput'
+
+/** The rules belong to the storage account. Only Azure Resource Manager shows them, to which kdr has no login. */
+const unreadableRulesError = (): KdrError =>
+  new KdrError(
+    'kdr cannot read the lifecycle rules of an Azure storage account; ' +
+      'az storage account management-policy show prints them',
+    { code: 'store-denied' },
+  )
 
 interface BlobFacts {
   readonly contentLength?: number
@@ -116,6 +124,7 @@ const toBucket = (azure: AzureConnection): Bucket => {
     ...{ location, now, close },
     softDelete: openSoftDelete(azure),
     lacksDeletionTimes: true,
+    listExpiryRules: () => Promise.reject(unreadableRulesError()),
     async *list(prefix, signal, maxPageSize) {
       for await (const { name, properties } of listBlobs(azure, prefix, { maxPageSize }, signal))
         yield toStoredObject(name, properties)

@@ -11,7 +11,7 @@ import type { S3Connection } from './client.ts'
 /** The metadata key of an object's mark: a random id by which kdr recognises its own upload after a lost response. */
 export const UPLOAD_MARK_KEY = 'kdr-put'
 
-const ARCHIVE_CLASSES = ['GLACIER', 'DEEP_ARCHIVE']
+export const ARCHIVE_CLASSES = ['GLACIER', 'DEEP_ARCHIVE']
 /** Intelligent-Tiering never archives an object that is younger than this. */
 const MIN_TIERING_AGE_MS: Millis = days(90)
 /**

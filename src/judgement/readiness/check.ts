@@ -58,7 +58,7 @@ export interface BackupFacts {
    * elsewhere.
    */
   readonly protectedAt?: Instant
-  /** The bucket's rules that delete current objects. Absent for other stores than S3. */
+  /** The bucket's rules that delete or archive current objects. Absent for a folder and for Google Cloud Storage. */
   readonly expiryRules?: Known<readonly ExpiryRule[]>
   /** The store also has backups with another cluster id. */
   readonly ofOthers?: boolean

@@ -110,7 +110,7 @@ const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
   if (!rules.known)
     return unknownReadiness(
       rules.why,
-      'grant s3:GetLifecycleConfiguration, or check that no rule expires backups',
+      'check that no rule expires or archives backups; on S3, grant s3:GetLifecycleConfiguration',
       'low',
     )
 
@@ -119,12 +119,18 @@ const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
     .map((rule) => {
       const when =
         'days' in rule ? `after ${plural(rule.days, 'day')}` : `from ${formatInstant(rule.date).slice(0, 10)} on`
-      return `the lifecycle rule ${rule.id} expires archives ${when}`
+      const action = rule.archiveClass === undefined ? 'expires archives' : `moves archives to ${rule.archiveClass}`
+      return `the lifecycle rule ${rule.id} ${action} ${when}`
     })
-  if (harmful.length === 0) return passReadiness(toEvidence(1, 'bucket'), 'no lifecycle rule expires current archives')
+  if (harmful.length === 0)
+    return passReadiness(
+      toEvidence(1, 'bucket'),
+      'no lifecycle rule expires current archives, or makes them unreadable',
+    )
   return failReadiness(
     `${harmful.join('; ')}, although later backups may still need them`,
-    advise`let the bucket expire only noncurrent versions, and delete old backups with ${kdr('backup', 'prune')}`,
+    advise`let the bucket expire or archive only noncurrent versions,
+      and delete old backups with ${kdr('backup', 'prune')}`,
   )
 }
 

@@ -5,9 +5,11 @@ import { Readable } from 'node:stream'
 import { afterEach, beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { openS3Store } from '../../../../src/adapters/s3/open-s3.ts'
 import { UPLOAD_PART_BYTES } from '../../../../src/adapters/stores/upload.ts'
+import { known } from '../../../../src/model/known.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { listenOnLoopback } from '../../../helpers/local-server.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { findReadinessIssues, makeReadyFacts } from '../../../helpers/readiness.ts'
 
 let server: Server
 let store: BackupStore
@@ -130,4 +132,29 @@ it.each([
   })
   await store.put('a.tar.gz', Readable.from([Buffer.alloc(UPLOAD_PART_BYTES + 1)]), NO_ABORT)
   expect(checksums).toEqual(Array(3).fill(hasChecksums))
+})
+
+it('shows kdr readiness the rules that move current archives to a class which cannot be read at once', async () => {
+  const rule = (id: string, action: string, when: string, storageClass: string, status = 'Enabled') =>
+    `<Rule><ID>${id}</ID><Status>${status}</Status><Filter><Prefix></Prefix></Filter>` +
+    `<${action}>${when}<StorageClass>${storageClass}</StorageClass></${action}></Rule>`
+  const rules = [
+    rule('deep', 'Transition', '<Days>1</Days>', 'DEEP_ARCHIVE'),
+    rule('at-once', 'Transition', '<Days>0</Days>', 'GLACIER'),
+    rule('dated', 'Transition', '<Date>2099-01-01T00:00:00Z</Date>', 'GLACIER'),
+    rule('instant', 'Transition', '<Days>1</Days>', 'GLACIER_IR'),
+    rule('disabled', 'Transition', '<Days>1</Days>', 'GLACIER', 'Disabled'),
+    rule('versions', 'NoncurrentVersionTransition', '<NoncurrentDays>1</NoncurrentDays>', 'GLACIER'),
+  ]
+  answer = `<LifecycleConfiguration>${rules.join('')}</LifecycleConfiguration>`
+  const expiryRules = known((await store.listExpiryRules?.(NO_ABORT)) ?? [], 'test')
+  const facts = makeReadyFacts({ backups: known({ last: null, verified: null, expiryRules }, 'test') })
+  expect(findReadinessIssues(facts).get('backup-expiry')).toMatchObject({
+    result: 'FAIL',
+    evidence:
+      'the lifecycle rule deep moves archives to DEEP_ARCHIVE after 1 day; ' +
+      'the lifecycle rule at-once moves archives to GLACIER after 0 days; ' +
+      'the lifecycle rule dated moves archives to GLACIER from 2099-01-01 on, ' +
+      'although later backups may still need them',
+  })
 })

@@ -177,6 +177,12 @@ export interface SavedDeployment {
   readonly lacks: readonly string[]
 }
 
+/** A saved object that the cluster lacks, or a saved Secret whose key or password the cluster has replaced. */
+export interface LackingObject extends Pick<SavedObject, 'kind' | 'name'> {
+  /** The topic that the object declares. */
+  readonly topic?: string
+}
+
 /** What may be shown of a saved deployment. */
 export interface DeploymentSummary extends Pick<SavedDeployment, 'lacks'> {
   /** The number of objects of each kind. */

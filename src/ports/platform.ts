@@ -19,6 +19,7 @@ import type {
   ApplicationForecast,
   DeploymentPlan,
   KafkaApplication,
+  LackingObject,
   OperatorSupport,
   RebuildObstacle,
   RebuildQuery,
@@ -274,13 +275,15 @@ export interface PlatformReader {
 }
 
 /**
- * Reads the topics and users that a Kubernetes operator manages. Both methods return null if there is no such operator,
+ * Reads the topics and users that a Kubernetes operator manages. Its methods return null if there is no such operator,
  * and throw what the platform refuses.
  */
 export interface DeclarationReader {
   topics(signal: AbortSignal): Promise<DeclaredTopics | null>
   /** What the operator of the users would do to this access, if the cluster had it. */
   forecastAccess(access: ClientAccess, signal: AbortSignal): Promise<AccessForecast | null>
+  /** Compares the saved topics, users and Secrets with the live ones. Omitted if backups save none. */
+  listLacking?(saved: SavedDeployment, signal: AbortSignal): Promise<readonly LackingObject[] | null>
 }
 
 export interface ExecResult {

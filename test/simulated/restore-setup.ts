@@ -8,6 +8,7 @@ import type { RunDeps } from '../../src/engine/interaction.ts'
 import { walkBatches } from '../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
+import type { SavedDeployment } from '../../src/model/rebuild.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
 import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
@@ -85,6 +86,7 @@ export const backUpSimulation = async (
   encryption: ArchiveEncrypter | null = null,
   schemas: SchemaManifest | null = null,
   excludeTopics: readonly string[] = [],
+  deployment: SavedDeployment | null = null,
 ): Promise<string> => {
   const { name } = await createBackup(
     {
@@ -104,6 +106,7 @@ export const backUpSimulation = async (
       backup: simulation.ports.backup,
       kafka: simulation.ports.kafka,
       schemas: async () => schemas && { content: schemas, missing: schemas.missing },
+      deployment: async () => deployment,
       store,
       clock: simulation.clock,
     },

@@ -74,6 +74,7 @@ import { listOperatorChanges } from './declared-topics.ts'
 import { listUnkeptAccess } from './declared-users.ts'
 import { type LoadSource, type LoadWorld, samplePartitionPlans } from './loader.ts'
 import { findAccessEvidence } from './metadata-only.ts'
+import { listOmittedResources } from './omitted-resources.ts'
 import { listOmittedSettings } from './omitted-settings.ts'
 import { listStateFollowUps, listStateShortfalls, listUnsavedParts } from './restored-state.ts'
 import { computeFinalConfigs } from './topic-configs.ts'
@@ -456,6 +457,7 @@ export const reportRestore = (
         undone: undone.length,
         notRestored: [
           ...undone,
+          ...(await listOmittedResources(restore, world, metadata, signal)),
           ...operatorChanges.changed,
           ...consistency.notRestored,
           ...listUnsavedParts(chain),

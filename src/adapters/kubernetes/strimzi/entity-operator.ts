@@ -13,7 +13,9 @@ import { type CommandTarget, createKubectlFormatter } from '../kubectl-commands.
 import { nullIfNotFound, patchKubeObject } from '../objects.ts'
 import type { ExpectedPod } from '../read/roster.ts'
 import { listResources } from '../resources.ts'
+import { listLackingObjects } from './compare-saved.ts'
 import { isStrimziBefore, listStrimziResources, STRIMZI_CLUSTER_LABEL, type StrimziResource } from './resources.ts'
+import { findObject, type StrimziObject } from './save.ts'
 import {
   ANNOTATE_ARGUMENTS,
   createTurnTimer,
@@ -214,6 +216,18 @@ export const openStrimziDeclarations = (
     }
   }
 
+  const listLacking: NonNullable<DeclarationReader['listLacking']> = async (saved, signal) => {
+    const watchedTopics = await listWatched<KafkaTopicResource>('KafkaTopic', signal)
+    if (watchedTopics === null) return null
+    return listLackingObjects(saved, {
+      list: async (kind) => {
+        const watched = kind === 'KafkaTopic' ? watchedTopics : await listWatched<KafkaUserResource>(kind, signal)
+        return (watched?.resources ?? []) as readonly StrimziObject[]
+      },
+      find: (secret) => findObject(client, secret, signal),
+    })
+  }
+
   const setTopicsManaged: NonNullable<PlatformWriter['setTopicsManaged']> = async (names, managed, signal) => {
     const selected = new Set(names)
     const all = (await listWatched<KafkaTopicResource>('KafkaTopic', signal))?.resources ?? []
@@ -225,5 +239,5 @@ export const openStrimziDeclarations = (
     })
   }
 
-  return { onRoster, ports: { declarations: { topics, forecastAccess }, setTopicsManaged } }
+  return { onRoster, ports: { declarations: { topics, forecastAccess, listLacking }, setTopicsManaged } }
 }

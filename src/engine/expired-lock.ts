@@ -10,8 +10,10 @@ import type { RunContext } from './context.ts'
 import { RunHalt } from './outcome.ts'
 import type { StallTimeout } from './timeouts.ts'
 
-/** Thrown in place of a change that the guards had allowed before the lock expired. They must run again. */
-export class RenewedLateError extends KdrError {
+/** Thrown in place of a change that the guards had allowed before a long wait. They must run again. */
+export class OutdatedGuardsError extends KdrError {}
+
+export class RenewedLateError extends OutdatedGuardsError {
   constructor() {
     super('kdr has renewed its lock late, and checks the cluster again', { code: 'lock-renewed-late' })
   }

@@ -26,6 +26,7 @@ import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from '
 import { withStepNumber } from './outline.ts'
 import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
 import { buildWarnedPreview } from './preview.ts'
+import { watchQuotaWaits } from './quota-waits.ts'
 import { continueIfAllowed } from './step/facts.ts'
 import { isWriteStep, type Step, UndecidedError, type WriteStep } from './step.ts'
 import { classifyResult, createProgressReporter } from './wait.ts'
@@ -291,7 +292,8 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const deadline = step.budget.deadline ?? world.stallTimeout
   const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => deadline)
   // Resolving may take hours, for example when it reads a whole backup.
-  const answer = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
+  const quota = watchQuotaWaits({ ...world, reportProgress }, deps.interrupt.signal)
+  const answer = await raceAbort(step.resolve(quota.world), deps.interrupt.signal).finally(quota.end)
   const resolution = continueIfAllowed(answer)
   // A fact that a projected survey lacks is no bad news, because the real run may be able to read it.
   const mayBeReadLater = 'unknown' in answer && rehearsal.projected !== null

@@ -2,6 +2,7 @@
 import { setMaxListeners } from 'node:events'
 import type { Millis } from '../units.ts'
 import type { Clock } from './clock.ts'
+import { observeQuotaWaits, reportQuotaWait } from './quota-waits.ts'
 
 /** Keeps Node from ending the process if this promise is rejected before it is awaited, or is never awaited. */
 export const suppressUnhandledRejection = <T>(work: Promise<T>): Promise<T> => {
@@ -86,6 +87,7 @@ export const startExtendableTimeout = (
   setMaxListeners(0, controller.signal)
   let timer: AbortSignal | undefined
   let ended = false
+  observeQuotaWaits(controller.signal, (wait) => reportQuotaWait(timer, wait))
   const onTimeout = async (): Promise<void> => {
     const granted = parent?.aborted ? 0 : extend()
     const more = typeof granted === 'number' ? granted : await granted.catch(() => 0)
@@ -129,6 +131,7 @@ export const mapConcurrently = async <T, U>(
 export const createSharedSignal = (...signals: AbortSignal[]): AbortSignal => {
   const shared = AbortSignal.any(signals)
   setMaxListeners(0, shared)
+  observeQuotaWaits(shared, (wait) => Promise.all(signals.map((signal) => reportQuotaWait(signal, wait))))
   return shared
 }
 

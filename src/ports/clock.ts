@@ -11,6 +11,6 @@ export interface Clock {
   sleep(length: Millis, signal?: AbortSignal): Promise<void>
   /** Lower-case hexadecimal, two characters per byte. */
   randomHex(bytes: number): string
-  /** A signal that is aborted after `length`, or as soon as `parent` is. */
+  /** A signal that is aborted after `length`, or as soon as `parent` is. Waits for a Kafka quota do not count. */
   deadline(length: Millis, parent?: AbortSignal): AbortSignal
 }

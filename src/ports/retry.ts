@@ -3,6 +3,7 @@
 // ends at or after the timeout.
 import { type Millis, minutes } from '../units.ts'
 import type { Clock } from './clock.ts'
+import { observeQuotaWaits } from './quota-waits.ts'
 
 /** How long a run waits without an answer or progress, unless `--stall-timeout` says otherwise. */
 export const DEFAULT_STALL_TIMEOUT_MS: Millis = minutes(5)
@@ -13,7 +14,7 @@ type RetryClock = Pick<Clock, 'monotonic' | 'sleep'>
 interface RetrySchedule<Outcome> {
   /** The pause after an attempt. As a function it can back off, or follow a Retry-After; the first attempt is 1. */
   readonly every: Millis | ((attempt: number, outcome: Outcome) => Millis)
-  /** Counts from the beginning of the first attempt. It does not cancel an attempt. */
+  /** Counts from the beginning of the first attempt. It does not cancel an attempt, and leaves out waits for quotas. */
   readonly timeout?: Millis
   readonly attempts?: number
   /** Ends a pause: the call rejects with the signal's reason. */
@@ -30,6 +31,21 @@ export interface PollOptions<T> extends RetrySchedule<T> {
 interface RetryOptions extends RetrySchedule<unknown> {
   /** Whether another attempt may help after this error. Default: always. */
   readonly when?: (error: unknown) => boolean
+}
+
+/** Measures the time from now on, without the time in which requests with this signal wait for a Kafka quota. */
+const startStopwatch = (clock: RetryClock, signal: AbortSignal | undefined) => {
+  let start = clock.monotonic()
+  let waitedUntil = start
+  const stop =
+    signal &&
+    observeQuotaWaits(signal, ({ duration }) => {
+      // Several requests may wait at the same time.
+      const now = clock.monotonic()
+      start += Math.max(0, now + duration - Math.max(now, waitedUntil))
+      waitedUntil = Math.max(waitedUntil, now + duration)
+    })
+  return { read: (): Millis => Math.max(0, clock.monotonic() - start), stop }
 }
 
 /**
@@ -49,15 +65,19 @@ export const poll = async <T>(
     signal,
     onWait,
   } = options
-  const start = clock.monotonic()
+  const stopwatch = startStopwatch(clock, signal)
   let previous: T | undefined
-  for (let attempt = 1; ; attempt += 1) {
-    const value = await read(attempt)
-    const elapsed = clock.monotonic() - start
-    if (until(value, previous) || attempt >= attempts || elapsed >= timeout) return value
-    previous = value
-    onWait?.(value, elapsed)
-    await clock.sleep(typeof every === 'number' ? every : every(attempt, value), signal)
+  try {
+    for (let attempt = 1; ; attempt += 1) {
+      const value = await read(attempt)
+      const elapsed = stopwatch.read()
+      if (until(value, previous) || attempt >= attempts || elapsed >= timeout) return value
+      previous = value
+      onWait?.(value, elapsed)
+      await clock.sleep(typeof every === 'number' ? every : every(attempt, value), signal)
+    }
+  } finally {
+    stopwatch.stop?.()
   }
 }
 
@@ -75,16 +95,20 @@ export const retry = async <T>(
     signal,
     onWait,
   } = options
-  const start = clock.monotonic()
-  for (let attempt = 1; ; attempt += 1) {
-    try {
-      return await work(attempt)
-    } catch (error) {
-      const elapsed = clock.monotonic() - start
-      if (when?.(error) === false || attempt >= attempts || elapsed >= timeout) throw error
-      onWait?.(error, elapsed)
-      await clock.sleep(typeof every === 'number' ? every : every(attempt, error), signal)
+  const stopwatch = startStopwatch(clock, signal)
+  try {
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await work(attempt)
+      } catch (error) {
+        const elapsed = stopwatch.read()
+        if (when?.(error) === false || attempt >= attempts || elapsed >= timeout) throw error
+        onWait?.(error, elapsed)
+        await clock.sleep(typeof every === 'number' ? every : every(attempt, error), signal)
+      }
     }
+  } finally {
+    stopwatch.stop?.()
   }
 }
 

@@ -57,7 +57,7 @@ import {
   deleteCanaryTopic,
   deleteKafkaTopics,
   deletePartitionRecords,
-  validateNewTopics,
+  TopicValidator,
 } from './admin/topics.ts'
 import {
   describeProducers,
@@ -91,6 +91,7 @@ export const openKafka = (
   const cluster = new ClusterClient(settings.bootstrap, settings, settings.capabilities)
   const leaders = new RecordLeaderCache(cluster)
   const metadataLog = new MetadataLogReader(cluster)
+  const validator = new TopicValidator(cluster)
   const fetcher = new RawFetcher(cluster, settings)
   const producer = new RawProducer(cluster, settings)
   const recordReader: Pick<KafkaReader, 'offsets' | 'fetch'> = {
@@ -166,7 +167,7 @@ export const openKafka = (
     groupNames: (signal) => listGroupIds(cluster, signal),
     principal: async () => inferPrincipal(settings),
     authorizedOperations: (topics, groups, signal) => readKafkaPermissions(cluster, settings, topics, groups, signal),
-    validateTopics: (topics, signal) => validateNewTopics(cluster, topics, signal),
+    validateTopics: (topics, signal) => validator.validate(topics, signal),
     fetchRaw: (at, offset, options, signal) => fetcher.fetch(at, offset, options, signal),
     createTopics: async (topics, signal) => {
       try {
@@ -174,6 +175,7 @@ export const openKafka = (
       } finally {
         // A topic of this name may have existed before, and its cached leaders would be wrong now.
         for (const { name } of topics) fetcher.forgetTopic(name)
+        for (const { name } of topics) validator.forget(name)
       }
     },
     createPartitions: (counts, signal) => createKafkaPartitions(cluster, counts, signal),

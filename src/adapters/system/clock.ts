@@ -2,6 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import type { Clock } from '../../ports/clock.ts'
+import { observeQuotaWaits, reportQuotaWait } from '../../ports/quota-waits.ts'
 import { type PollOptions, poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
 
@@ -27,6 +28,7 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
 /**
  * Returns a signal that aborts after `duration`, or with its parent. kdr never uses `AbortSignal.timeout`: inside
  * `AbortSignal.any`, Node 20 may garbage-collect that signal, and the timeout then never fires (nodejs/node#54614).
+ * The time stands still while a request with this signal waits for a Kafka quota.
  */
 const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()
@@ -40,12 +42,28 @@ const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSign
     clearTimeout(timer)
     controller.abort(parent?.reason)
   }
-  const timer = setTimeout(() => {
+  const onTimeout = () => {
     parent?.removeEventListener('abort', onParentAbort)
     controller.abort(new DOMException(`no answer within ${Math.round(duration)} ms`, 'TimeoutError'))
-  }, clampDelay(duration))
-  timer.unref()
+  }
+  let timer = setTimeout(onTimeout, clampDelay(duration)).unref()
   parent?.addEventListener('abort', onParentAbort, { once: true })
+
+  let endsAt = performance.now() + duration
+  const paused = { waits: 0, since: 0 }
+  const resume = () => {
+    paused.waits -= 1
+    if (paused.waits > 0 || controller.signal.aborted) return
+    endsAt += performance.now() - paused.since
+    timer = setTimeout(onTimeout, clampDelay(endsAt - performance.now())).unref()
+  }
+  observeQuotaWaits(controller.signal, (wait) => {
+    if (paused.waits === 0) paused.since = performance.now()
+    paused.waits += 1
+    clearTimeout(timer)
+    void wait.ended.then(resume)
+    return reportQuotaWait(parent, wait)
+  })
   return controller.signal
 }
 

@@ -28,6 +28,7 @@ import { PROJECTED_SOURCE, projectRegistry } from '../../survey/projection.ts'
 import { readEveryPartition } from '../../survey/read-schemas.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
+import { validateReplacements } from '../restore/try-replacement.ts'
 import { loadSchemaManifest, type RegistryDecision } from './assess.ts'
 
 const COMPACT = { 'cleanup.policy': 'compact' } as const
@@ -138,6 +139,8 @@ const replaceTopic = async (
         hint: advise`the export has the schemas, so stop the instances of the registry, then run ${kdr('runs', 'resume', world.run)}`,
       })
     if (count > 1) {
+      // Kafka applies its policies only to a name that is free, so the validation above has not tried them.
+      requireCreatable(name, (await validateReplacements(world, [topic], signal)).get(name) ?? undefined)
       const records = await readEveryPartition(world.kafka, name, signal)
       await world.saveFile(`${name}-${world.clock.now()}.ndjson`, encodeRecords(records))
       saved = [...saved, ...records]

@@ -85,20 +85,35 @@ class CreationRules {
   async askAll(topics: readonly NewTopic[]): Promise<void> {
     const unasked = new Map(topics.map((topic) => [CreationRules.#toKey(topic), topic]))
     for (const key of unasked.keys()) if (this.#refusals.has(key)) unasked.delete(key)
+    // Kafka charges each validated partition to its quota, and one partition is enough to try settings. But a policy
+    // may demand more, so a refused topic is validated again with all its partitions.
+    const asked = [...unasked.values()]
+    const refusedSmall = await this.#findRefusals(asked.map((topic) => ({ ...topic, partitions: 1 })))
+    const refused = await this.#findRefusals(
+      asked.filter(({ name, partitions }) => partitions > 1 && refusedSmall.has(name)),
+    )
+    for (const [key, { name, partitions }] of unasked)
+      this.#refusals.set(key, (partitions > 1 ? refused : refusedSmall).get(name) ?? null)
+  }
+
+  /** Returns Kafka's error for each topic that a rule of the cluster refuses. */
+  async #findRefusals(topics: readonly NewTopic[]): Promise<ReadonlyMap<string, string>> {
     const validate = async (some: readonly NewTopic[]) =>
       some.length === 0 ? new Map<string, string>() : this.#world.backup.validateTopics(some, this.#signal)
-    const refusals = await validate([...unasked.values()])
+    const refusals = await validate(topics)
 
     // Kafka checks its creation policy only for a name that does not exist yet. Ask again under another name for the
     // topics that exist.
-    const existing = [...unasked.values()].filter(({ name }) => refusals.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
+    const existing = topics.filter(({ name }) => refusals.get(name)?.startsWith('TOPIC_ALREADY_EXISTS'))
     const aliasRefusals = await validate(existing.map((topic) => ({ ...topic, name: toTopicAlias(topic.name) })))
-    for (const [key, { name }] of unasked) {
-      const why = [refusals.get(name), aliasRefusals.get(toTopicAlias(name))].find(
-        (one) => one !== undefined && isRefusedByRule(one),
-      )
-      this.#refusals.set(key, why ?? null)
-    }
+    return new Map(
+      topics.flatMap(({ name }) => {
+        const why = [refusals.get(name), aliasRefusals.get(toTopicAlias(name))].find(
+          (one) => one !== undefined && isRefusedByRule(one),
+        )
+        return why === undefined ? [] : [[name, why]]
+      }),
+    )
   }
 
   /** Returns Kafka's error, or null if the cluster would create the topic or does not say. */

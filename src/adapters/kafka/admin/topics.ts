@@ -16,7 +16,6 @@ import {
   groupByRoute,
   listRefusedRows,
   openControllerChannel,
-  requestFromController,
   splitForController,
   TOPICS_PER_CHANGE,
   waitUntilSettled,
@@ -135,26 +134,48 @@ const RETRY_CODES = [NOT_CONTROLLER, THROTTLING_QUOTA_EXCEEDED]
  */
 const NON_REFUSAL_CODES = [0, UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT]
 
-/** Creates the topics of one request. Repeats it for topics that the controller has not touched. */
-const createTopicBatch = async (
+/**
+ * Sends a request about topics, and repeats it for those that the controller has not touched. A service may accept only
+ * a few topics after each wait for its quota, so the timeout starts again at every progress. Throws
+ * `topic-not-settled`.
+ */
+const requestForTopics = async <Topic extends { readonly name: string }>(
   controller: ControllerChannel,
-  topics: readonly CreatableTopic[],
+  topics: readonly Topic[],
+  send: (pending: readonly Topic[]) => Promise<{ readonly answer: readonly TopicChangeResult[] }>,
   signal: AbortSignal,
+  retryCodes = RETRY_CODES,
 ): Promise<TopicChangeResult[]> => {
   const outcomes = new Map<string, TopicChangeResult>()
-  let pendingTopics = topics
-  const tryCreate = async (): Promise<boolean> => {
-    const request = { topics: pendingTopics, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: false }
-    const { answer } = await controller.request(CreateTopics, request, signal)
-    const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
-    for (const { name } of pendingTopics)
+  let pending = topics
+  const hasProgressed = async (): Promise<boolean> => {
+    const asked = pending
+    const byName = new Map((await send(asked)).answer.map((outcome) => [outcome.name, outcome]))
+    for (const { name } of asked)
       outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
-    pendingTopics = pendingTopics.filter(({ name }) => RETRY_CODES.includes(byName.get(name)?.error ?? -1))
-    if (pendingTopics.length > 0) controller.invalidate()
-    return pendingTopics.length === 0
+    pending = asked.filter(({ name }) => retryCodes.includes(byName.get(name)?.error ?? -1))
+    if (pending.length > 0) controller.invalidate()
+    return pending.length < asked.length
   }
-  await waitUntilSettled('no controller accepted the new topics', tryCreate, signal)
+  while (pending.length > 0)
+    await waitUntilSettled(`no controller accepted the request for topic ${pending[0]?.name}`, hasProgressed, signal)
   return [...outcomes.values()]
+}
+
+/** Sends CreateTopics in as many requests as the controller needs, and yields the results of each. */
+async function* requestCreation(
+  cluster: ClusterClient,
+  topics: readonly CreatableTopic[],
+  validateOnly: boolean,
+  signal: AbortSignal,
+): AsyncGenerator<TopicChangeResult> {
+  const controller = openControllerChannel(cluster, 'topics')
+  const send = (pending: readonly CreatableTopic[]) =>
+    controller.request(CreateTopics, { topics: pending, timeout: CONTROLLER_TIMEOUT_MS, validateOnly }, signal)
+  // A validation that has timed out has shown nothing.
+  const retryCodes = validateOnly ? [...RETRY_CODES, REQUEST_TIMED_OUT] : RETRY_CODES
+  for (const request of splitForController(topics, countNewPartitions))
+    yield* await requestForTopics(controller, request, send, signal, retryCodes)
 }
 
 /**
@@ -166,11 +187,9 @@ const createTopicsAndWait = async (
   topics: readonly CreatableTopic[],
   signal: AbortSignal,
 ): Promise<readonly TopicChangeResult[]> => {
-  const controller = openControllerChannel(cluster)
   const refused = new Map<string, TopicChangeResult>()
-  for (const request of splitForController(topics, countNewPartitions))
-    for (const outcome of await createTopicBatch(controller, request, signal))
-      if (!NON_REFUSAL_CODES.includes(outcome.error)) refused.set(outcome.name, outcome)
+  for await (const outcome of requestCreation(cluster, topics, false, signal))
+    if (!NON_REFUSAL_CODES.includes(outcome.error)) refused.set(outcome.name, outcome)
   const accepted = topics.filter(({ name }) => !refused.has(name))
   const counts = accepted.map((topic) => [topic.name, countNewPartitions(topic)] as const)
   await waitUntilWritable(cluster, counts, signal)
@@ -197,11 +216,11 @@ export const createKafkaPartitions = async (
   signal: AbortSignal,
 ): Promise<ReadonlyMap<string, string>> => {
   const refused = new Map<string, string>()
-  const controller = openControllerChannel(cluster)
+  const controller = openControllerChannel(cluster, 'topics')
   for (const [name, partitions] of counts) {
     const request = { topics: [{ name, partitions }], timeout: CONTROLLER_TIMEOUT_MS }
-    const { answer } = await requestFromController(controller, CreatePartitions, request, signal)
-    for (const { error, message } of answer)
+    const send = () => controller.request(CreatePartitions, request, signal)
+    for (const { error, message } of await requestForTopics(controller, request.topics, send, signal))
       if (error !== 0 && error !== REQUEST_TIMED_OUT) refused.set(name, formatKafkaError(error, message))
   }
   const accepted = [...counts].filter(([name]) => !refused.has(name))
@@ -209,23 +228,39 @@ export const createKafkaPartitions = async (
   return refused
 }
 
-/** Returns Kafka's error text for each topic that it would refuse to create. Nothing is created. */
-export const validateNewTopics = async (
-  cluster: ClusterClient,
-  topics: readonly NewTopic[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, string>> => {
-  const refused = new Map<string, string>()
-  const controller = openControllerChannel(cluster)
-  for (const request of splitForController(topics, countNewPartitions)) {
-    const validation = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
-    const { answer } = await requestFromController(controller, CreateTopics, validation, signal)
-    for (const { name, error, message } of answer)
-      if (!NON_REFUSAL_CODES.includes(error) && !RETRY_CODES.includes(error))
-        refused.set(name, formatKafkaError(error, message))
+/**
+ * Asks whether the cluster would create topics. Kafka charges a validation to `controller_mutation_rate` like a
+ * creation, so a topic that it has accepted is not validated again. A refused one is, because its cause may be mended.
+ */
+export class TopicValidator {
+  readonly #cluster: ClusterClient
+  /** The accepted definitions of each name. */
+  readonly #accepted = new Map<string, Set<string>>()
+
+  constructor(cluster: ClusterClient) {
+    this.#cluster = cluster
   }
-  return refused
+
+  /** Returns Kafka's error text for each topic that it would refuse to create. Throws `topic-not-settled`. */
+  async validate(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
+    const unasked = topics.filter((topic) => this.#accepted.get(topic.name)?.has(toDefinition(topic)) !== true)
+    const definitions = new Map(unasked.map((topic) => [topic.name, toDefinition(topic)]))
+    const refused = new Map<string, string>()
+    for await (const { name, error, message } of requestCreation(this.#cluster, unasked, true, signal)) {
+      if (!NON_REFUSAL_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
+      else this.#accepted.set(name, (this.#accepted.get(name) ?? new Set<string>()).add(definitions.get(name) ?? ''))
+    }
+    return refused
+  }
+
+  /** Call this when kdr creates the topic, whose name is then no longer free. */
+  forget(name: string): void {
+    this.#accepted.delete(name)
+  }
 }
+
+const toDefinition = ({ partitions, replicationFactor, configs }: NewTopic): string =>
+  JSON.stringify([partitions, replicationFactor, configs])
 
 /**
  * Deletes topics, and waits until the brokers no longer list them. A topic that does not exist is no error. Throws
@@ -236,14 +271,15 @@ export const deleteKafkaTopics = async (
   topics: readonly string[],
   signal: AbortSignal,
 ): Promise<void> => {
-  const controller = openControllerChannel(cluster)
+  const controller = openControllerChannel(cluster, 'topics')
+  const send = (pending: readonly { readonly name: string }[]) =>
+    controller.request(DeleteTopics, { names: pending.map(({ name }) => name), timeout: CONTROLLER_TIMEOUT_MS }, signal)
   for (const names of inChunks(topics, TOPICS_PER_CHANGE)) {
-    const { answer } = await requestFromController(
+    const answer = await requestForTopics(
       controller,
-      DeleteTopics,
-      { names, timeout: CONTROLLER_TIMEOUT_MS },
+      names.map((name) => ({ name })),
+      send,
       signal,
-      RETRY_CODES,
     )
     const failed = answer.find(({ error }) => !NON_REFUSAL_CODES.includes(error))
     if (failed !== undefined)

@@ -26,6 +26,7 @@ import { requestFromAll } from './failures.ts'
 import { isFresher, type MetadataCandidate } from './freshness.ts'
 import { BrokerLink, type LinkSettings } from './link.ts'
 import { clientClosedError, type EndpointFailure, noBrokerAnsweredError } from './socket.ts'
+import { Throttle } from './throttle.ts'
 import { isPendingAfter } from './timeouts.ts'
 import { createTlsAdviser } from './tls-mistakes.ts'
 
@@ -75,9 +76,18 @@ export const findLeaderRoutes = (
 /**
  * A lane is one of several connections to the same broker. A broker answers the requests of one connection in order. So
  * each kind of request that may have to wait (for the controller, ZooKeeper, a disk, a group coordinator or records)
- * has its own lane.
+ * has its own lane. So have the requests that create or delete topics, whose quota can block a connection for minutes.
  */
-export type RequestLane = 'read' | 'configs' | 'defaults' | 'controller' | 'disk' | 'groups' | 'fetch' | 'write'
+export type RequestLane =
+  | 'read'
+  | 'configs'
+  | 'defaults'
+  | 'controller'
+  | 'disk'
+  | 'groups'
+  | 'fetch'
+  | 'write'
+  | 'topics'
 
 /**
  * Pings use this lane: on `read` they would wait for the Metadata of all topics, which takes seconds in a large
@@ -121,6 +131,10 @@ export class ClusterClient {
   #bootstrap: readonly string[]
   readonly #adviseOnTls: ReturnType<typeof createTlsAdviser>
   readonly #links = new Map<string, BrokerLink>()
+  /** The throttles outlast the links, so that a new connection does not evade a quota. */
+  readonly #throttles = new Map<string, Throttle>()
+  /** Settles when the last request of the lane `topics` has ended. Null if none is under way. */
+  #topicRequest: Promise<unknown> | null = null
   /** Every endpoint that was ever advertised: a broker that left may be the only one that comes back. */
   readonly #advertised = new Set<string>()
   /** The endpoints that answered the last Metadata request. */
@@ -132,7 +146,7 @@ export class ClusterClient {
   /** Metadata of all topics that has just been read. */
   #cachedMetadata: SourcedMetadata | null = null
   #lostConnections = 0
-  #closed = false
+  readonly #closed = new AbortController()
 
   constructor(bootstrap: readonly string[], settings: LinkSettings, capabilities: CapabilityCache = { selfRun: true }) {
     this.capabilities = capabilities
@@ -150,7 +164,7 @@ export class ClusterClient {
 
   /** Returns the connection of this lane to the endpoint, and replaces it first if it is broken. */
   link(endpoint: string, lane: RequestLane): BrokerLink {
-    if (this.#closed) throw new KdrError('the Kafka connection is closed', { code: 'closed' })
+    if (this.#closed.signal.aborted) throw new KdrError('the Kafka connection is closed', { code: 'closed' })
     const key = `${lane} ${endpoint}`
     const existing = this.#links.get(key)
     if (existing !== undefined && !existing.broken) return existing
@@ -165,9 +179,34 @@ export class ClusterClient {
       endpoint.replace(PLAINTEXT_PREFIX, ''),
       settings,
       lane === 'configs' ? 'lingers' : 'breaks',
+      this.#getThrottle(endpoint, lane),
     )
     this.#links.set(key, link)
     return link
+  }
+
+  /** The controller has one quota for topics (`controller_mutation_rate`), whichever broker forwards the request. */
+  #getThrottle(endpoint: string, lane: RequestLane): Throttle {
+    const key = lane === 'topics' ? lane : `${lane} ${endpoint}`
+    const throttle = this.#throttles.get(key) ?? new Throttle(this.#closed.signal)
+    this.#throttles.set(key, throttle)
+    return throttle
+  }
+
+  /**
+   * Calls `send` once the quota allows a request in the lane `topics`, and no other one is under way. A request that
+   * is sent behind a throttled one would lie unread at the broker, and take effect minutes later.
+   */
+  async takeTopicTurn<T>(request: string, signal: AbortSignal, send: () => Promise<T>): Promise<T> {
+    const throttle = this.#getThrottle('', 'topics')
+    while (this.#topicRequest !== null || throttle.remaining > 0)
+      await (this.#topicRequest === null ? throttle.wait(request, signal) : raceAbort(this.#topicRequest, signal))
+    const answer = send()
+    const endTurn = () => {
+      this.#topicRequest = null
+    }
+    this.#topicRequest = answer.then(endTurn, endTurn)
+    return answer
   }
 
   /**
@@ -189,6 +228,9 @@ export class ClusterClient {
     signal: AbortSignal,
     extraTimeout = 0,
   ): Promise<A> {
+    // Wait before the link is chosen, because the broker may close an idle connection meanwhile.
+    const throttle = this.#getThrottle(endpoint, lane)
+    if (throttle.remaining > 0) await throttle.wait(message.name, signal)
     return this.link(endpoint, lane).request(
       message,
       request,
@@ -221,7 +263,9 @@ export class ClusterClient {
         },
         () => {},
       )
-      if ((await isPendingAfter(answer, timeoutMs / 2)) && !hasAnsweredPing)
+      // A broker that throttles pings has only just answered one.
+      const isThrottled = () => this.#getThrottle(endpoint, PING_LANE).until > performance.now() - timeoutMs / 2
+      if ((await isPendingAfter(answer, timeoutMs / 2)) && !hasAnsweredPing && !isThrottled())
         link.destroy(
           new KdrError(`${endpoint} did not answer Metadata within ${Math.round(timeoutMs)} ms`, {
             code: 'broker-silent',
@@ -448,7 +492,7 @@ export class ClusterClient {
 
   /** Destroys all connections at once, even hung ones. */
   close(): void {
-    this.#closed = true
+    this.#closed.abort(clientClosedError())
     for (const link of this.#links.values()) link.destroy(clientClosedError())
     this.#links.clear()
   }

@@ -22,6 +22,7 @@ import {
   toConnectionError,
   unreadableDataError,
 } from './socket.ts'
+import { Throttle } from './throttle.ts'
 import { awaitResponse } from './timeouts.ts'
 
 /** A source of bootstrap addresses that can switch to others when the current ones stop answering. */
@@ -90,6 +91,9 @@ export class BrokerLink {
   readonly #settings: LinkSettings
   readonly #timeoutMode: LinkTimeoutMode
   readonly #session: SaslSession | null
+  readonly #throttle: Throttle
+  /** The requests that are sent and have no response yet. */
+  readonly #inFlight = new Set<{ readonly name: string; readonly signal: AbortSignal }>()
   /** The login that is under way. */
   #login: Promise<void> | null = null
   /**
@@ -113,8 +117,14 @@ export class BrokerLink {
    */
   readonly #waiting = new Set<(reason: KdrError) => void>()
 
-  constructor(endpoint: string, settings: LinkSettings, timeoutMode: LinkTimeoutMode = 'breaks') {
+  constructor(
+    endpoint: string,
+    settings: LinkSettings,
+    timeoutMode: LinkTimeoutMode = 'breaks',
+    throttle = new Throttle(),
+  ) {
     this.endpoint = endpoint
+    this.#throttle = throttle
     this.#settings = settings
     this.#timeoutMode = timeoutMode
     this.#session = settings.sasl === null ? null : new SaslSession(endpoint, settings.sasl, settings.requestTimeout)
@@ -185,23 +195,31 @@ export class BrokerLink {
     return message.splitting.join(request, answers)
   }
 
-  /** Sends one request and decodes its response. Logs in again first if that is due. */
+  /** Sends one request and decodes its response. First waits for a quota, and logs in again if that is due. */
   async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
+    if (this.#throttle.remaining > 0) await this.#throttle.wait(message.name, signal)
     while (this.#session?.due === true) await this.#awaitLogin(this.#session, extraTimeout, signal)
+    const sent = { name: message.name, signal }
+    this.#inFlight.add(sent)
     const payload = await this.#withTimeout(
       message.name,
       this.#send(this.#connection, message, request),
       this.#settings.requestTimeout + extraTimeout,
       signal,
       this.#timeoutMode,
-    ).catch(async (error: unknown) => {
-      // A SASL listener answers ApiVersions, and hangs up at the first other request of a client without a login.
-      const mayLackLogin = this.#session === null && !this.#hasAnswered && hasCode(error, 'broker-refused')
-      throw (mayLackLogin ? await this.#probeForLogin(signal) : null) ?? error
-    })
+    )
+      .finally(() => this.#inFlight.delete(sent))
+      .catch(async (error: unknown) => {
+        // A SASL listener answers ApiVersions, and hangs up at the first other request of a client without a login.
+        const mayLackLogin = this.#session === null && !this.#hasAnswered && hasCode(error, 'broker-refused')
+        throw (mayLackLogin ? await this.#probeForLogin(signal) : null) ?? error
+      })
     this.#hasAnswered = true
     if (payload.length > LARGE_RESPONSE_BYTES) limitHeapGrowth()
-    return decodeResponse(this.endpoint, message, payload)
+    return decodeResponse(this.endpoint, message, payload, (duration) => {
+      this.#throttle.record(this.endpoint, duration)
+      for (const other of this.#inFlight) this.#throttle.announce(other.name, other.signal)
+    })
   }
 
   /**
@@ -309,7 +327,13 @@ export class BrokerLink {
     }
 
     try {
-      return await awaitResponse(this.#unlessBroken(work), timeoutMs, signal, buildTimeoutError)
+      return await awaitResponse(
+        this.#unlessBroken(work),
+        timeoutMs,
+        signal,
+        buildTimeoutError,
+        () => this.#throttle.until,
+      )
     } catch (error) {
       const timedOut = timeoutError !== null && error === timeoutError
       if (timeoutMode === 'lingers' && (signal.aborted || timedOut)) this.#abandon(work)

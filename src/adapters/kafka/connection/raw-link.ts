@@ -25,6 +25,7 @@ import {
   toConnectionError,
   unreadableDataError,
 } from './socket.ts'
+import { Throttle } from './throttle.ts'
 
 export class RawLink {
   readonly endpoint: string
@@ -50,7 +51,7 @@ export class RawLink {
   /** When data last arrived, or when the first waiting request was sent. */
   #lastDataAt = performance.now()
   #timeoutTimer: NodeJS.Timeout | undefined
-  #throttledUntil = 0
+  readonly #throttle = new Throttle()
   #throttleTimer: NodeJS.Timeout | undefined
   #reauthenticating = false
 
@@ -87,9 +88,11 @@ export class RawLink {
     return this.#enqueue(this.#outbox, { kind, buffers, timeoutMs }, signal)
   }
 
-  /** Sends nothing for this long, because the broker asked for it. */
-  throttle(durationMs: Millis): void {
-    if (durationMs > 0) this.#throttledUntil = Math.max(this.#throttledUntil, performance.now() + durationMs)
+  /** Sends nothing for this long, because the broker asked for it. The wait is reported to the `waiting` caller. */
+  throttle(durationMs: Millis, waiting?: { readonly request: string; readonly signal: AbortSignal }): void {
+    if (durationMs <= 0) return
+    this.#throttle.record(this.endpoint, durationMs)
+    if (waiting !== undefined) this.#throttle.announce(waiting.request, waiting.signal)
   }
 
   /** Destroys the connection; all waiting callers get `reason`. */
@@ -244,7 +247,7 @@ export class RawLink {
       return
     }
 
-    const throttledMs = this.#throttledUntil - performance.now()
+    const throttledMs = this.#throttle.remaining
     if (throttledMs <= 0) {
       this.#write(this.#outbox.splice(0))
       return
@@ -311,7 +314,7 @@ export class RawLink {
     if (this.#timeoutTimer !== undefined || this.#broken !== null || !this.#loggedIn) return
     const [oldest] = this.#sent
     if (oldest === undefined) return
-    const timeLeft = Math.max(this.#lastDataAt, this.#throttledUntil) + oldest.timeoutMs - performance.now()
+    const timeLeft = Math.max(this.#lastDataAt, this.#throttle.until) + oldest.timeoutMs - performance.now()
     if (timeLeft <= 0) {
       this.destroy(
         new KdrError(`${this.endpoint} did not answer ${oldest.kind.name} within ${Math.round(oldest.timeoutMs)} ms`, {

@@ -207,18 +207,22 @@ export interface ControllerChannel {
   invalidate(): void
 }
 
-export const openControllerChannel = (cluster: ClusterClient): ControllerChannel => {
+export const openControllerChannel = (
+  cluster: ClusterClient,
+  lane: 'write' | 'topics' = 'write',
+): ControllerChannel => {
   let cached: { readonly endpoint: string; readonly until: number } | null = null
+  const send: ControllerChannel['request'] = async (message, request, signal) => {
+    if (cached === null || performance.now() > cached.until)
+      cached = { endpoint: await cluster.controller(signal), until: performance.now() + CONTROLLER_CACHE_MS }
+    const { endpoint } = cached
+    return { answer: await cluster.request(endpoint, lane, message, request, signal, CONTROLLER_TIMEOUT_MS), endpoint }
+  }
   return {
-    request: async (message, request, signal) => {
-      if (cached === null || performance.now() > cached.until)
-        cached = { endpoint: await cluster.controller(signal), until: performance.now() + CONTROLLER_CACHE_MS }
-      const { endpoint } = cached
-      return {
-        answer: await cluster.request(endpoint, 'write', message, request, signal, CONTROLLER_TIMEOUT_MS),
-        endpoint,
-      }
-    },
+    request: (message, request, signal) =>
+      lane === 'topics'
+        ? cluster.takeTopicTurn(message.name, signal, () => send(message, request, signal))
+        : send(message, request, signal),
     invalidate: () => {
       cached = null
     },
@@ -226,7 +230,7 @@ export const openControllerChannel = (cluster: ClusterClient): ControllerChannel
 }
 
 /**
- * Sends a request to the controller, and repeats it while an item has one of `retryCodes`. Returns the last response.
+ * Sends a request to the controller, and repeats it while an item has NOT_CONTROLLER. Returns the last response.
  * Throws `no-controller`, `broker-silent` and similar errors.
  */
 export const requestFromController = <Q, A extends readonly ResponseStatus[]>(
@@ -234,11 +238,10 @@ export const requestFromController = <Q, A extends readonly ResponseStatus[]>(
   message: WireMessage<Q, A>,
   request: Q,
   signal: AbortSignal,
-  retryCodes = [NOT_CONTROLLER],
 ): Promise<{ readonly answer: A; readonly endpoint: string }> =>
   poll(systemClock, () => controller.request(message, request, signal), {
     ...ADMIN_RETRIES,
-    until: ({ answer }) => !answer.some(({ error }) => retryCodes.includes(error)),
+    until: ({ answer }) => !answer.some(({ error }) => error === NOT_CONTROLLER),
     onWait: controller.invalidate,
     signal,
   })

@@ -4,17 +4,23 @@ import type { Millis } from '../../../units.ts'
 
 /**
  * Returns the promise's result, or rejects with a timeout error or the signal's reason. It leaves no timer or listener
- * behind.
+ * behind. The timeout starts again at `getThrottleEnd()`, because the broker reads no request before.
  */
 export const awaitResponse = <T>(
   promise: Promise<T>,
   durationMs: Millis,
   signal: AbortSignal,
   buildTimeoutError: () => Error,
+  getThrottleEnd: () => Millis = () => Number.NEGATIVE_INFINITY,
 ): Promise<T> => {
   let timer: NodeJS.Timeout | undefined
   const limited = new Promise<T>((resolve, reject) => {
-    timer = setTimeout(() => reject(buildTimeoutError()), durationMs)
+    const onTimeout = () => {
+      const timeLeft = getThrottleEnd() + durationMs - performance.now()
+      if (timeLeft > 0) timer = setTimeout(onTimeout, timeLeft)
+      else reject(buildTimeoutError())
+    }
+    timer = setTimeout(onTimeout, durationMs)
     promise.then(resolve, reject)
   })
   return raceAbort(limited, signal).finally(() => clearTimeout(timer))

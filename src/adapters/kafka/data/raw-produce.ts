@@ -170,7 +170,7 @@ export class RawProducer {
       )
       const answers = decodeResponse(endpoint, message, bytes)
       release()
-      link.throttle(answers.throttle)
+      link.throttle(answers.throttle, { request: message.name, signal })
       const answerByPartition = new Map(answers.rows.map((answer) => [formatPartition(answer), answer]))
       const results = rows.map((row) => this.#toResult(row, answerByPartition.get(formatPartition(row))))
       return answers.throttle > 0 ? results.map((result) => ({ ...result, throttle: answers.throttle })) : results

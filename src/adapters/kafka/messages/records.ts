@@ -17,6 +17,7 @@ import {
   struct,
   structs,
   throttled,
+  throttleTime,
   untagged,
 } from '../protocol/layout.ts'
 import { defineMessage, type WireMessage } from '../protocol/message.ts'
@@ -175,7 +176,7 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
     writer.oldArray([], () => {}).oldString(rack ?? '') // the empty list is that of forgotten topics
   },
   decode: (reader) => {
-    const throttle = reader.i32()
+    const throttle = throttleTime.read(reader)
     const error = reader.i16()
     reader.i32() // session
     const emptyResponse = {
@@ -283,7 +284,7 @@ const ProduceV7: WireMessage<ProduceRequest, ProduceResponse> = {
   encode: (writer, { rows, timeout }) => {
     for (const piece of encodeProduceV7Buffers(rows, timeout)) writer.raw(piece)
   },
-  decode: (reader) => ({ rows: reader.oldArray(readProduceV7Topic).flat(), throttle: reader.i32() }),
+  decode: (reader) => ({ rows: reader.oldArray(readProduceV7Topic).flat(), throttle: throttleTime.read(reader) }),
 }
 
 /**
@@ -300,5 +301,5 @@ export const Produce = defineMessage<ProduceRequest, ProduceResponse>({
       for (const piece of encodeProduceBuffers(rows, timeout)) writer.raw(piece)
     },
   },
-  response: untagged({ rows: PRODUCE_ROWS, throttle: i32 }),
+  response: untagged({ rows: PRODUCE_ROWS, throttle: throttleTime }),
 })

@@ -171,10 +171,16 @@ export const optionalStruct = <In, Out>(layout: WireLayout<In, Out>) =>
     (reader) => (reader.i8() < 0 ? null : layout.read(reader)),
   )
 
-/** Returns a layout that skips the throttle time, with which most responses begin, and then reads `layout`. */
+/** For how many ms the broker reads no further request. The reader keeps it for the connection. */
+export const throttleTime = defineLayout(i32.write, (reader) => {
+  reader.throttleTime = reader.i32()
+  return reader.throttleTime
+})
+
+/** Returns a layout that reads the throttle time, with which most responses begin, and then `layout`. */
 export const throttled = <Out>(layout: WireLayout<never, Out>) =>
   defineLayout(layout.write, (reader) => {
-    reader.i32()
+    throttleTime.read(reader)
     return layout.read(reader)
   })
 

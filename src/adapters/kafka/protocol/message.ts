@@ -62,11 +62,18 @@ export const encodeRequestBody = <Q>(message: Pick<WireMessage<Q, unknown>, 'enc
 }
 
 /** Decodes a response, whose `bytes` begin after the correlation id. Throws `malformed-answer`. */
-export const decodeResponse = <Q, A>(endpoint: string, message: WireMessage<Q, A>, bytes: Buffer): A => {
+export const decodeResponse = <Q, A>(
+  endpoint: string,
+  message: WireMessage<Q, A>,
+  bytes: Buffer,
+  onThrottle?: (duration: number) => void,
+): A => {
   try {
     const reader = new WireReader(bytes)
     if (message.flexible) reader.tags() // of the header
-    return message.decode(reader)
+    const response = message.decode(reader)
+    if (reader.throttleTime > 0) onThrottle?.(reader.throttleTime)
+    return response
   } catch (cause) {
     throw new KdrError(
       `${endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(cause)}`,

@@ -134,6 +134,8 @@ const MAX_PREALLOCATED_ITEMS = 16
 export class WireReader {
   readonly #buffer: Buffer
   #at = 0
+  /** The throttle time of the response in ms, once its layout has read it. */
+  throttleTime = 0
 
   constructor(buffer: Buffer) {
     this.#buffer = buffer

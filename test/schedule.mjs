@@ -75,8 +75,9 @@ export const SCHEDULE = [
       'simulated/*/(planted-mistakes|shrunken-logs|write-test|quiet-cluster|incident-report|objectives|*screens)',
       'simulated/*/(abandon*|protect-after-restore|left-changes|assumed-grants|expired-lock|failover-uncopied)',
       'simulated/*/restore-(shards|operators|backup|other-choice|quotas|broker-failure|client-state)',
-      'simulated/*/restore-(gaps|sabotage|releases|unseen|moment|rights)',
-      'simulated/*/(recover-data-history|diagnose-(clients|unfinished-restore))',
+      'simulated/*/restore-(gaps|sabotage|releases|unseen|moment|rights|omitted-resources)',
+      'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history)',
+      'simulated/*/diagnose-(clients|unfinished-restore)',
     ],
   },
 
@@ -90,7 +91,8 @@ export const SCHEDULE = [
       'simulated/*/(full-disks|old-disks|healed-nodes|blackout|missed-answers|vanished-causes|quorum-scaled-down)',
       'simulated/*/(incident-loss|affected-groups|disk-retries|damaged-files|stalled-links|blind-looks|slow-copies)',
       'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|expired-certificates)',
-      'simulated/*/(*kill|disturbed-calls|seeds|life|random-faults|follow-next|every-scenario|plan|disk-full|stuck-partitions)',
+      'simulated/*/(*kill|plan|disk-full|stuck-partitions|stalled-disk)',
+      'simulated/searches/(disturbed-calls|seeds|life|losses|random-faults|follow-next|every-scenario|unreachable-broker)',
     ],
   },
 
@@ -240,7 +242,7 @@ export const SCHEDULE = [
 export const SEARCHES = [
   { files: ['simulated/searches/random-faults'], seeds: 20, title: 'random seed' },
   { files: ['simulated/searches/seeds'], seeds: 15, title: 'break no safety invariant' },
-  { files: ['simulated/searches/life'], seeds: 10, title: 'restores life' },
+  { files: ['simulated/searches/(life|losses)'], seeds: 15, title: '(life|story) [0-9]' },
   { files: ['simulated/searches/home'], seeds: 25 },
   { files: ['simulated/failover/failover-seeds'], seeds: 5 },
   { files: ['simulated/searches/(hidden-facts|disturbed-calls)'], seeds: 1 },

@@ -18,6 +18,7 @@ import {
 } from '../steps/checks/verify-recovery.ts'
 import { electPreferredLeaders } from '../steps/partitions/preferred-leaders.ts'
 import { createReplicaDisks, type ReplicaDisks } from '../steps/partitions/replica-disks.ts'
+import { skipSchemaIdsAfterLoss } from '../steps/registry/cut-topic.ts'
 import type { Millis } from '../units.ts'
 import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 
@@ -50,7 +51,7 @@ export const wireVerification = (
   stability: Millis,
 ) => ({
   sendCanary: sendCanaryRecords(criteria),
-  verify: verifyRecovery(criteria),
+  verify: [verifyRecovery(criteria), skipSchemaIdsAfterLoss(criteria)],
   electPreferredLeaders: [
     electPreferredLeaders({ getBroker, leaderStarts: disks.leaderStarts }),
     checkOldRecords(disks, criteria.through),

@@ -18,7 +18,7 @@ import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaReader, KafkaRecord, TopicPartition } from '../ports/kafka.ts'
 import type { SchemaRegistryReader } from '../ports/services.ts'
 import type { ReadWorld } from '../ports/world.ts'
-import { MIB } from '../units.ts'
+import { MIB, minutes } from '../units.ts'
 
 /** Parallel requests to one instance. */
 const REGISTRY_CONCURRENCY = 8
@@ -141,6 +141,12 @@ export const readEveryPartition = async (kafka: ReadWorld['kafka'], topic: strin
     await mapConcurrently(surplus, 4, ({ partition }) => readPartitionRecords(kafka, topic, signal, partition))
   ).flat()
   return others.length === 0 ? first : [...first, ...others].sort((a, b) => a.timestamp - b.timestamp)
+}
+
+/** Whether kdr may read and write the topic. If the brokers do not say, kdr assumes that it may. */
+export const mayUseTopic = async ({ backup, clock }: ReadWorld, topic: string): Promise<boolean> => {
+  const allowed = (await backup.authorizedOperations([topic], [], clock.deadline(minutes(1)))).topics.get(topic)
+  return allowed?.known !== true || (allowed.value.has('READ') && allowed.value.has('WRITE'))
 }
 
 /** Like `readPartitionRecords`, but returns no records if the topic does not exist. */

@@ -147,7 +147,9 @@ describe.each([
 
     it.skipIf(schemas === 0)('restores the schemas', () => {
       const keys = seen.filter(({ topic }) => topic === '_schemas').map(({ key }) => textOf(key) ?? '')
-      expect(keys.filter((key) => key.includes('"SCHEMA"'))).toHaveLength(schemas)
+      const isPlaceholder = (key: string) => key.includes('"__kdr_reserved_ids"')
+      expect(keys.filter((key) => key.includes('"SCHEMA"') && !isPlaceholder(key))).toHaveLength(schemas)
+      expect(keys.filter(isPlaceholder)).toHaveLength(1)
     })
   },
 )

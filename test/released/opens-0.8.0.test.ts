@@ -12,7 +12,7 @@ import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
 import { composeRebuild } from '../simulated/complete-loss-setup.ts'
 import { composeRun } from '../simulated/harness.ts'
-import { REGISTRY_URLS, readServedVersions } from '../simulated/registry-setup.ts'
+import { listIdPlaceholders, REGISTRY_URLS, readServedVersions } from '../simulated/registry-setup.ts'
 import { dumpAllPartitions } from '../simulated/restore-setup.ts'
 import { openStaggeredOutage } from '../simulated/staggered-outage.ts'
 import { readRecordedCuts, readRecordedRun } from './recorded-runs.ts'
@@ -37,7 +37,7 @@ describe('a rebuild with a Schema Registry', () => {
     'step.settled start-registry',
   ])
 
-  it.each(cuts)('ends with every record and every schema, after line $lines ($name)', async (cut) => {
+  it.each(cuts)('ends with every record, every schema and one placeholder, after line $lines ($name)', async (cut) => {
     const loss = await openLossWithRegistry()
     const { simulation } = loss
     const deps = composeRebuild(loss).deps as RunDeps<unknown>
@@ -52,6 +52,7 @@ describe('a rebuild with a Schema Registry', () => {
       expect(after[name]?.slice(1, records.length + 1), name).toEqual(records)
     for (const url of REGISTRY_URLS)
       expect(await readServedVersions(simulation, url)).toEqual(expect.arrayContaining(SAMPLE_VERSIONS))
+    expect(await listIdPlaceholders(simulation)).toEqual([expect.toSatisfy((id: number) => id > 1000)])
     expect(simulation.state.applications.map(({ replicas }) => replicas)).not.toContain(0)
   })
 })

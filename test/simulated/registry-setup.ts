@@ -2,10 +2,11 @@
 
 import { listSimRegistries, refreshRegistryCache } from '../../src/adapters/simulated/registry.ts'
 import { serializeSchemaManifest } from '../../src/backup/format/schema-manifest.ts'
-import type { SchemaManifest } from '../../src/model/schema-registry.ts'
+import { isIdPlaceholder, type SchemaManifest } from '../../src/model/schema-registry.ts'
+import { parseSchemaRecord } from '../../src/model/schemas/records.ts'
 import type { SchemaManifestFile } from '../../src/steps/registry/assess.ts'
 import { exportSchemas } from '../../src/survey/export-schemas.ts'
-import { readSchemaVersions } from '../../src/survey/read-schemas.ts'
+import { readSchemaRecords, readSchemaVersions } from '../../src/survey/read-schemas.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { formatSchemaVersions, registerSampleSchemas } from '../helpers/sample-schemas.ts'
 import { composeRun, openSimulation } from './harness.ts'
@@ -45,6 +46,13 @@ export const readServedVersions = async (simulation: Simulation, url: string): P
   const versions = await readSchemaVersions(simulation.ports.registry, url, NO_ABORT)
   return formatSchemaVersions(versions)
 }
+
+/** Lists the records of placeholders in a topic: the id of a soft-deleted one, and otherwise its value. */
+export const listIdPlaceholders = async ({ ports }: Simulation, topic = '_schemas') =>
+  (await readSchemaRecords(ports, topic, NO_ABORT))
+    .map(parseSchemaRecord)
+    .filter(isIdPlaceholder)
+    .map(({ value }) => (value?.['deleted'] === true ? value['id'] : value))
 
 /** Deletes `_schemas` under the running instances, and creates it again with these partitions and the policy delete. */
 export const recreateSimSchemasTopic = async (simulation: Simulation, partitions: number): Promise<void> => {

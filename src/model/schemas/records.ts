@@ -52,6 +52,10 @@ export const parseSchemaRecord = (record: SchemaRecord) => {
   }
 }
 
+/** Whether a registry has written any of these records. Another program may use a topic with the same name. */
+export const hasRegistryRecords = (records: readonly SchemaRecord[]): boolean =>
+  records.some((record) => parseSchemaRecord(record).type !== undefined)
+
 /** Normalises JSON by sorting its keys, as Karapace does. Other text only loses its white space. */
 export const canonicalizeJson = (text: string): string => {
   try {

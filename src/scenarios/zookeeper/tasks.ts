@@ -38,6 +38,7 @@ import { confirmFailedQuorum } from '../../steps/quorum/stopped-nodes.ts'
 import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
+import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
 import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 import { watchNodes } from '../shared-tasks.ts'
 import { repairQuorumByCase } from './cases.ts'
@@ -88,7 +89,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
       relieveFullDisks: fullDisks.moveReplicas,
 
       sendCanary: sendCanaryRecords(proof),
-      verify: verifyRecovery(proof),
+      verify: [verifyRecovery(proof), skipSchemaIdsAfterLoss(proof)],
       checkStability: [
         checkOldRecords(disks, proof.through),
         checkStability({ ...proof, interval: options.stability, roles: ['zookeeper', 'controller'] }),

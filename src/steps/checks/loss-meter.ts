@@ -50,6 +50,8 @@ export interface LossMeter {
   readonly judge: (now: Survey) => LossFinding
   /** Returns the logs that had no leader for a time and may have lost their last records. Call `judge` first. */
   readonly listInterruptedLogs?: () => readonly InterruptedLog[]
+  /** Returns the partitions that have lost their last records by a count or by an election. Call `judge` first. */
+  readonly listCutLogs?: () => readonly string[]
   /** Says what `judge` could not take into account. */
   readonly coverage?: () => Coverage | undefined
 }
@@ -178,6 +180,10 @@ export const createLossMeter = (
       const logs = judgedSurvey === null ? [] : listInterruptedLogs(judgedSurvey, getFacts())
       return markAsLossy(logs, [...atRisk(), ...Object.keys(atLeast())])
     },
+    listCutLogs: () =>
+      judgedSurvey === null
+        ? []
+        : Object.keys({ ...measureRecordLoss(judgedSurvey, getFacts()).partitions, ...atLeast() }),
   }
 }
 

@@ -181,6 +181,7 @@ export const withStoredWitnesses = (
       return loss
     },
     listInterruptedLogs: () => markAsLossy(meter.listInterruptedLogs?.() ?? [], lossy),
+    listCutLogs: () => [...(meter.listCutLogs?.() ?? []), ...lossy],
     coverage: () => {
       const what = describeUnchecked()
       return what === null ? undefined : { extent: 'nothing', what }

@@ -52,9 +52,9 @@ import { shortfall } from '../../model/verdict.ts'
 import type { WriteTest } from '../../model/write-test.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
-import { readSchemaRecords } from '../../survey/read-schemas.ts'
+import { mayUseTopic, readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
-import { hours, minutes, plural, seconds } from '../../units.ts'
+import { hours, plural, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 import { compareBackupSchemas } from './compare-backup.ts'
@@ -373,12 +373,6 @@ export interface SchemaLoss {
   readonly topic: string | null
   readonly lost: number
   readonly because: string
-}
-
-/** Whether kdr may read and write the topic. If the brokers do not say, kdr assumes that it may. */
-const mayUseTopic = async ({ backup, clock }: ReadWorld, topic: string): Promise<boolean> => {
-  const allowed = (await backup.authorizedOperations([topic], [], clock.deadline(minutes(1)))).topics.get(topic)
-  return allowed?.known !== true || (allowed.value.has('READ') && allowed.value.has('WRITE'))
 }
 
 const resolveSchemaLoss = async (

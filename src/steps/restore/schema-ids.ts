@@ -11,7 +11,7 @@ import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { findTopicId } from '../../model/facts.ts'
 import { RESERVED_IDS, type SchemaIdsInUse } from '../../model/schemas/merge.ts'
-import { parseSchemaRecord, SchemasTopicState } from '../../model/schemas/records.ts'
+import { hasRegistryRecords, SchemasTopicState } from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
@@ -70,8 +70,7 @@ const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<
 
   const { archives } = await openChosenChain(restore, world, signal)
   const saved = await readStoredRecords(listStoredPartitions(archives, [source]), signal)
-  const isOfRegistry = saved.some((record) => parseSchemaRecord(record).type !== undefined)
-  if (topic !== usedTopic && metadata.schemas == null && !isOfRegistry) return null
+  if (topic !== usedTopic && metadata.schemas == null && !hasRegistryRecords(saved)) return null
 
   const isReplaced = (was === 'replace' || was === 'written') && now.contents.by !== PROJECTED_SOURCE
   const replaced = isReplaced ? await readSchemaRecords(world, topic, signal) : []

@@ -3,18 +3,16 @@ import { describe, expect, it } from 'vitest'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { isIdPlaceholder } from '../../../src/model/schema-registry.ts'
-import { encodeSchemaRecord, parseSchemaRecord } from '../../../src/model/schemas/records.ts'
+import { encodeSchemaRecord } from '../../../src/model/schemas/records.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
-import { readSchemaRecords } from '../../../src/survey/read-schemas.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { registryRunbook } from '../../helpers/runbooks.ts'
+import { multiBrokerRunbook, registryRunbook } from '../../helpers/runbooks.ts'
 import { APP_ACLS, abandon, listCopies } from '../abandon-topics-setup.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { Shop } from '../data-recovery-setup.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, openSimulation } from '../harness.ts'
-import { exportManifestFile, REGISTRY_URLS } from '../registry-setup.ts'
+import { exportManifestFile, listIdPlaceholders, REGISTRY_URLS } from '../registry-setup.ts'
 import { backUpSimulation, composeRestore, DEFAULT_RESTORE_OPTIONS, openSourceCluster } from '../restore-setup.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
@@ -32,13 +30,6 @@ const store = ({ write }: Simulation, name: string, id: number) =>
     [encodeSchemaRecord({ ...toSchema(name), subject: `${name}-value`, version: 1, id, deleted: false })],
     NO_ABORT,
   )
-
-/** Lists the records of placeholders in a topic: the id of a soft-deleted one, and otherwise its value. */
-const listPlaceholders = async ({ ports }: Simulation, topic = '_schemas') =>
-  (await readSchemaRecords(ports, topic, NO_ABORT))
-    .map(parseSchemaRecord)
-    .filter(isIdPlaceholder)
-    .map(({ value }) => (value?.['deleted'] === true ? value['id'] : value))
 
 /** The backup has the id 1, and the id 2 is given out after it. */
 const openCluster = async (options: Partial<SimulationOptions> = {}) => {
@@ -92,7 +83,7 @@ describe('a rebuild', () => {
         'start-registry',
       ])
       expect(gates.flatMap(({ text }) => text).join()).not.toMatch(/reserved_ids/)
-      expect(await listPlaceholders(cluster.simulation)).toEqual([1001])
+      expect(await listIdPlaceholders(cluster.simulation)).toEqual([1001])
       expect(await register(cluster.simulation, 'coupon')).toBeGreaterThan(1001)
       expect(verdict.followUps?.map(({ command }) => command).join()).toContain(
         'recover schema-registry --schemas FILE',
@@ -110,7 +101,7 @@ describe('a rebuild', () => {
     const { exit, why } = await executeRun(composeRun(simulation, { scenario: registryRunbook, schemas: file }).deps)
     expect(exit, why).toBe('ok')
     expect((await simulation.ports.registry.byId(URL, 2, NO_ABORT))?.schema).toContain('refund')
-    expect(await listPlaceholders(simulation)).toEqual([1001])
+    expect(await listIdPlaceholders(simulation)).toEqual([1001])
   })
 
   it.each([
@@ -123,7 +114,7 @@ describe('a rebuild', () => {
     const run = await killRebuildAt(cluster, type, step)
     const { exit, why } = await executeRun(composeRebuildOf(cluster, {}, run).deps, run)
     expect(exit, why).toBe('ok')
-    expect(await listPlaceholders(cluster.simulation)).toEqual([1001])
+    expect(await listIdPlaceholders(cluster.simulation)).toEqual([1001])
   })
 
   it.each([true, false])('skips again after a second loss (with a new backup: %s)', async (hasNewBackup) => {
@@ -144,7 +135,7 @@ describe('a rebuild', () => {
     const run = await killRebuildAt(cluster, 'step.started', 'restore-configs')
     const { exit, why } = await abandon(cluster, run, { topics: 'keep' })
     expect(exit, why).toBe('ok')
-    expect(await listPlaceholders(cluster.simulation)).toEqual([1001])
+    expect(await listIdPlaceholders(cluster.simulation)).toEqual([1001])
   })
 
   it("does not take its placeholder for a client's record if its topics are deleted", async () => {
@@ -172,7 +163,7 @@ describe('a restore', () => {
       const [cluster, target] = [await openCluster(), openEmpty()]
       await restore(cluster, target, options)
       await restore(cluster, target, options)
-      expect(await listPlaceholders(target)).toEqual([1001])
+      expect(await listIdPlaceholders(target)).toEqual([1001])
     },
   )
 
@@ -181,7 +172,7 @@ describe('a restore', () => {
     await store(cluster.simulation, 'parcel', 5000)
     cluster.name = await backUpSimulation(cluster.simulation, cluster.store)
     await restore(cluster, target, { toTime: cluster.backedUpAt, topics: ['_schemas'] })
-    expect(await listPlaceholders(target)).toEqual([6000])
+    expect(await listIdPlaceholders(target)).toEqual([6000])
   })
 
   it('skips the ids of the topic that it replaces', async () => {
@@ -189,7 +180,7 @@ describe('a restore', () => {
     await store(cluster.simulation, 'parcel', 5000)
     await stopRegistry(cluster)
     await restore(cluster, cluster.simulation, { existing: 'recreate', topics: ['_schemas'] })
-    expect(await listPlaceholders(cluster.simulation)).toEqual([6000])
+    expect(await listIdPlaceholders(cluster.simulation)).toEqual([6000])
   })
 
   it('skips no ids in a copy under another name, or in a topic that has not changed since its backup', async () => {
@@ -199,7 +190,10 @@ describe('a restore', () => {
     await stopRegistry(cluster)
     cluster.name = await backUpSimulation(simulation, cluster.store)
     await restore(cluster, simulation, { topics: ['_schemas'] })
-    expect([await listPlaceholders(simulation, 'trial._schemas'), await listPlaceholders(simulation)]).toEqual([[], []])
+    expect([await listIdPlaceholders(simulation, 'trial._schemas'), await listIdPlaceholders(simulation)]).toEqual([
+      [],
+      [],
+    ])
   })
 
   it('of the topic alone, by kdr recover topic, skips ids', async () => {
@@ -208,6 +202,23 @@ describe('a restore', () => {
     await cluster.simulation.write.restore.deleteTopics(['_schemas'], NO_ABORT)
     const { deps } = await cluster.shop.compose(topicScenario, { name: '_schemas' })
     const { why } = await executeRun({ ...deps, approver: createDrillApprover(true) })
-    expect(await listPlaceholders(cluster.simulation), why).toEqual([1001])
+    expect(await listIdPlaceholders(cluster.simulation), why).toEqual([1001])
+  })
+})
+
+describe('a recovery of brokers', () => {
+  it.each([
+    ['lose-isr', [1001]],
+    ['kill-two', []],
+  ] as const)('skips ids only if the topic of the registry has lost its end: %s', async (fault, placeholders) => {
+    const topics = [
+      { name: '_schemas', partitions: 1, configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': '2' } },
+    ]
+    const simulation = openSimulation({ mode: 'kraft', topics })
+    await store(simulation, 'order', 1)
+    await simulation.faults.inject(fault, { topic: '_schemas' }, NO_ABORT)
+    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover(true) })
+    const { why } = await executeRun(deps)
+    expect(await listIdPlaceholders(simulation), why).toEqual(placeholders)
   })
 })

@@ -56,14 +56,15 @@ export const decodeAssignment = (bytes: Buffer): LeaderAssignment => {
   return { error: Number(error), master: typeof master === 'string' ? master : null, identity: parseIdentity(identity) }
 }
 
-/** The eligible member with the smallest id leads. All members learn of duplicate addresses. */
+const toUrl = ({ identity }: { readonly identity: RegistryIdentity | null }): string =>
+  `${identity?.scheme}://${identity?.host}:${identity?.port}`
+
+/** The eligible member with the smallest URL leads (SchemaRegistryCoordinator). All members learn of duplicate URLs. */
 export const electLeader = (
   members: readonly { readonly memberId: string; readonly identity: RegistryIdentity | null }[],
 ): LeaderAssignment => {
-  const eligible = members
-    .filter(({ identity }) => identity?.eligible)
-    .sort((a, b) => (a.memberId < b.memberId ? -1 : 1))
-  const urls = new Set(members.map(({ identity }) => `${identity?.host}:${identity?.port}`))
+  const eligible = members.filter(({ identity }) => identity?.eligible).sort((a, b) => (toUrl(a) < toUrl(b) ? -1 : 1))
+  const urls = new Set(members.map(toUrl))
   const error = urls.size === members.length ? NO_ERROR : DUPLICATE_URLS
   return { error, master: eligible[0]?.memberId ?? null, identity: eligible[0]?.identity ?? null }
 }

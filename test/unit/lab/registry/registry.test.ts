@@ -179,7 +179,7 @@ describe("leader election in the lab's Schema Registry", () => {
       '{"version":1,"host":"h","port":8081,"master_eligibility":true,"scheme":"http"}',
     )
     const assignment = electLeader([
-      { memberId: 'sr-1-b', identity: identity(1) },
+      { memberId: 'sr-1-b', identity: identity(3) },
       { memberId: 'sr-1-a', identity: identity(2) },
     ])
     expect(encodeAssignment(assignment).toString()).toBe(
@@ -187,6 +187,14 @@ describe("leader election in the lab's Schema Registry", () => {
     )
     expect(decodeAssignment(encodeAssignment(assignment))).toEqual(assignment)
     expect(decodeIdentity(encodeIdentity(identity(3, false)))).toEqual(identity(3, false))
+  })
+
+  it('elects the smallest URL, whichever member ids a restart has given out', () => {
+    const members = [
+      { memberId: 'a', identity: identity(2) },
+      { memberId: 'b', identity: identity(1) },
+    ]
+    expect([electLeader(members).master, electLeader(members.toReversed()).master]).toEqual(['b', 'b'])
   })
 
   it('never elects an ineligible instance, and reports duplicate addresses as an error', () => {

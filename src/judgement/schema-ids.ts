@@ -24,18 +24,23 @@ export const getSubjectTopic = (version: SchemaKey): string | undefined =>
 const isNamedAfter = (version: SchemaKey, { topic, of }: SchemaUse) =>
   `${topic}-${of}`.endsWith(toPlainSubject(version))
 
+const isInDefaultContext = ({ subject }: SchemaKey): boolean => getSubjectContext(subject) === ''
+
 /**
  * Returns a function that finds the schema that a consumer gets for an id in a record. Each schema context counts its
  * own ids, so one id can have several schemas. The one whose subject is named after the topic comes first, as in
- * KafkaSchemaRegistry.get. Then comes one of the default context, and then one whose subject names no topic.
+ * KafkaSchemaRegistry.get, and among several of those the one of the default context. Then comes any other of the
+ * default context, and then one whose subject names no topic.
  */
 export const createSchemaFinder = <T extends SchemaKey>(versions: readonly T[]) => {
   const byId = groupBy(versions, ({ id }) => id)
   return (use: SchemaUse): T | undefined => {
     const candidates = byId.get(use.id) ?? []
+    const named = candidates.filter((each) => isNamedAfter(each, use))
     return (
-      candidates.find((each) => isNamedAfter(each, use)) ??
-      candidates.find(({ subject }) => getSubjectContext(subject) === '') ??
+      named.find(isInDefaultContext) ??
+      named[0] ??
+      candidates.find(isInDefaultContext) ??
       candidates.find((each) => getSubjectTopic(each) === undefined)
     )
   }

@@ -9,6 +9,7 @@ import {
   uniqueUrlsGuard,
 } from '../../../src/judgement/guards/registry.ts'
 import { checkRegistryHealth } from '../../../src/judgement/registry-health.ts'
+import { createSchemaFinder } from '../../../src/judgement/schema-ids.ts'
 import {
   findDependencyProblem,
   listDuplicateUrls,
@@ -55,6 +56,14 @@ it('detects two registry instances that are configured with the same URL, even i
   ).toEqual([])
   expect(listDuplicateUrls(both({}, {}))).toEqual([])
   expect(listDuplicateUrls(changeNode(alone, 'sr1', { configured: UNKNOWN_VALUE }))).toEqual([])
+})
+
+it('takes the schema of the default context among subjects that are named after the topic', () => {
+  const use = { topic: 'orders', of: 'value', id: 1, hasSubject: true, since: 0, data: Buffer.alloc(0) } as const
+  const find = (...subjects: readonly string[]) =>
+    createSchemaFinder(subjects.map((subject) => makeSchemaKey(subject, 1, 1)))(use)?.subject
+  expect(find(':.dev:orders-value', 'orders-value')).toBe('orders-value')
+  expect(find('users-value', ':.dev:orders-value')).toBe(':.dev:orders-value')
 })
 
 it('prints the command that recreates a missing schemas topic', () => {

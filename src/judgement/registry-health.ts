@@ -22,6 +22,7 @@ import {
   unknownCheck,
 } from './findings.ts'
 import {
+  describeStaleness,
   explainDifferingLists,
   findDependencyProblem,
   findRegistryLeaderProblem,
@@ -80,7 +81,8 @@ const checkSchemasComplete = (
   const stored = view.stored.value.keys
   const mayHide = subtractSchemas(stored, mustServe ?? stored)
   const differences: string[] = []
-  for (const { url, held } of view.instances) {
+  for (const { url, held, behindPeers } of view.instances) {
+    if (behindPeers) return failCheck(`${url} ${describeStaleness(view, behindPeers)}`)
     if (!held.known) return unknownCheck(`the schemas of ${url}: ${held.why}`)
     const differing = [...subtractSchemas(stored, held.value), ...subtractSchemas(held.value, stored)]
     const describe = (keys: readonly SchemaKey[]) =>

@@ -204,19 +204,24 @@ const isStillStarting = (now: Survey, { startedAt }: ClusterNode): boolean =>
 
 const HANGS = 'accepts connections, but answers nothing'
 
-/** Says how an instance that answers disagrees with its topic or its group, or returns null. */
+export const describeStaleness = ({ topic }: RegistryView, behindPeers: readonly string[]): string =>
+  `lacks ${joinTruncated(behindPeers, 3)}, which ${topic} and another instance have`
+
+/** Says how an instance that answers disagrees with its topic, its peers or its group, or returns null. */
 const describeDrift = (
-  { topic, group }: RegistryView,
-  { hasOldMode, isOutsideGroup }: RegistryInstance,
+  view: RegistryView,
+  { behindPeers, hasOldMode, isOutsideGroup }: RegistryInstance,
 ): string | null => {
+  const { topic, group } = view
+  if (behindPeers) return describeStaleness(view, behindPeers)
   if (hasOldMode) return `no longer follows ${topic}, and has missed the mode READWRITE`
   return isOutsideGroup ? `is no member of group ${group}` : null
 }
 
-/** Describes the instances whose lists of schemas differ from the topic, or returns null. Only a write test judges them. */
+/** Describes the instances that differ from the topic in a way that only a write test can judge, or returns null. */
 export const describeDifferingLists = (now: Survey): string | null => {
-  const differences = (getRegistryView(now)?.instances ?? []).flatMap(({ member, url, missed }) =>
-    missed ? `${member ?? url} does not show ${joinTruncated(missed, 3)}` : [],
+  const differences = (getRegistryView(now)?.instances ?? []).flatMap(({ member, url, missed, behindPeers }) =>
+    missed && !behindPeers ? `${member ?? url} does not show ${joinTruncated(missed, 3)}` : [],
   )
   if (differences.length === 0) return null
   return `${differences.join('; ')}. ${explainDifferingLists(now.writeTest?.registry?.result === 'passed')}`
@@ -253,6 +258,60 @@ export const findRegistryMixUp = (now: Survey): { readonly because: string; read
     : null
 }
 
+/** Whether the instance is known under the URL that a member of the group advertises. */
+const isReachedAt = (now: Survey, { url, member }: RegistryInstance, advertised: string): boolean =>
+  [urlToHostPort(url), ...(findNodeByName(now, member ?? '')?.addresses ?? [])].some((address) =>
+    isSameAddress(address, urlToHostPort(advertised)),
+  )
+
+/** Names the instance that advertises a URL under which kdr knows none, as far as kdr can tell. */
+const nameAdvertiser = (now: Survey, { instances }: RegistryView, advertised: readonly string[], url: string) => {
+  const unmatched = instances.filter((instance) => !advertised.some((each) => isReachedAt(now, instance, each)))
+  const configured = unmatched.filter(({ member }) => {
+    const node = findNodeByName(now, member ?? '')
+    return node !== undefined && getConfiguredUrl(node) === url
+  })
+  return compact((configured.length > 0 ? configured : unmatched).map(({ member }) => member)).join(' or ')
+}
+
+/**
+ * Finds a setting that leaves the registry without a usable leader, however often its instances restart. Every instance
+ * must answer and be in the group: otherwise the missing one may be the leader, or the only one that may lead.
+ */
+export const findLeaderObstacle = (now: Survey): { readonly because: string; readonly advice: string } | null => {
+  const view = getRegistryView(now)
+  if (view === null || !view.leader.known || !view.identities.known) return null
+  const [{ instances }, leader, identities] = [view, view.leader.value, view.identities.value]
+  const nodes = unique(compact(instances.map(({ member }) => member)))
+  if (identities.length === 0 || identities.length < nodes.length) return null
+  if (!instances.every(({ reads }) => isKnownTrue(reads))) return null
+
+  if (leader === null) {
+    if (identities.some(({ eligible }) => eligible)) return null
+    const setting = identities.some(({ isKarapace }) => isKarapace) ? 'master_eligibility' : 'leader.eligibility'
+    return {
+      because: `no instance may lead, because all have ${setting}=false: reads work, writes fail`,
+      advice: `set ${setting}=true on one instance, and restart it. If another instance is meant to lead, start that one`,
+    }
+  }
+
+  // In a larger group, the leader may be an instance that kdr does not know, or one that has just died.
+  if (isKnownTrue(leader.answers) || identities.length > nodes.length) return null
+  if (instances.some((instance) => isReachedAt(now, instance, leader.url))) return null
+  const name =
+    nameAdvertiser(
+      now,
+      view,
+      identities.map(({ url }) => url),
+      leader.url,
+    ) || 'the leader'
+  const problem = leader.answers.known ? 'nothing answers there' : 'kdr cannot reach that address'
+  return {
+    because: `${name} runs and leads, but advertises ${leader.url}, and ${problem}. The other instances send their writes to that address`,
+    advice: `set host.name (SCHEMA_REGISTRY_HOST_NAME) of ${name} to a name that the other instances and kdr can reach, and restart it`,
+  }
+}
+
 export interface RegistryRestartNeed {
   readonly instance: RegistryInstance
   readonly member: ClusterNode
@@ -274,7 +333,7 @@ const findRestartNeed = (now: Survey, view: RegistryView, instance: RegistryInst
       ? null
       : { instance, member: node, because: 'the instance runs but does not answer' }
   const problem = findRegistryLeaderProblem(view)
-  return problem.known && problem.value !== null && isKnownTrue(instance.reads)
+  return problem.known && problem.value !== null && isKnownTrue(instance.reads) && findLeaderObstacle(now) === null
     ? { instance, member: node, because: problem.value }
     : null
 }
@@ -304,6 +363,10 @@ export const listRegistryRestarts = (now: Survey): readonly RegistryRestartNeed[
   return down.length > 0 || view.instances.some(({ reads }) => !isKnownTrue(reads)) ? down : needs
 }
 
+/** Whether an unfinished import has left the registry in mode IMPORT, in which no client can register a schema. */
+export const isLeftInImportMode = (view: RegistryView): boolean =>
+  view.instances.some(({ mode }) => isKnownAs(mode, 'IMPORT'))
+
 export const listAnsweringUrls = (now: Survey): readonly string[] =>
   (getRegistryView(now)?.instances ?? []).filter(({ reads }) => isKnownTrue(reads)).map(({ url }) => url)
 
@@ -311,11 +374,7 @@ export const listAnsweringUrls = (now: Survey): readonly string[] =>
 export const listLeaderFirst = (now: Survey): readonly RegistryInstance[] => {
   const view = getRegistryView(now)
   const leader = view?.leader.known ? view.leader.value?.url : undefined
-  const leads = ({ url, member }: RegistryInstance) =>
-    leader !== undefined &&
-    [urlToHostPort(url), ...(findNodeByName(now, member ?? '')?.addresses ?? [])].some((address) =>
-      isSameAddress(address, urlToHostPort(leader)),
-    )
+  const leads = (instance: RegistryInstance) => leader !== undefined && isReachedAt(now, instance, leader)
   return (view?.instances ?? []).toSorted((a, b) => Number(leads(b)) - Number(leads(a)))
 }
 
@@ -393,6 +452,9 @@ export const mayHoldLastSchemas = (now: Survey): boolean => {
   return view.instances.some(({ reads, empty }) => isKnownTrue(reads) && !empty)
 }
 
+/** Whether a test write is harmless. On a topic that is gone, it could make a broker create one of the wrong shape. */
+export const mayTestRegistry = (now: Survey): boolean => findDependencyProblem(now) === null && !mayHoldLastSchemas(now)
+
 export const adviseExportFirst = (): Message =>
   advise`first run ${kdr('schemas', 'export', 'FILE')}, because the running Schema Registry may have schemas only in its memory`
 
@@ -462,7 +524,14 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       by,
     )
 
-  const problem = findRegistryLeaderProblem(view)
+  const [problem, obstacle] = [findRegistryLeaderProblem(view), findLeaderObstacle(survey)]
+  if (obstacle !== null)
+    return {
+      ...(problem.known
+        ? ruleMatches(verdict, obstacle.because, view.leader.by)
+        : ruleUnknown(`whether the schema registry takes writes: ${obstacle.because}`)),
+      advice: obstacle.advice,
+    }
   if (problem.known && problem.value !== null)
     return ruleMatches(verdict, `${problem.value}: reads still work from memory, writes fail`, view.leader.by)
 
@@ -512,7 +581,10 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
   }
 }
 
-/** Diagnoses the registry. Lost schemas are reported first, because a restart makes their loss worse. */
+/**
+ * Diagnoses the registry. Schemas that exist only in memory come first, because a restart would lose them. The restore of
+ * other lost schemas needs a decision, so it waits for the repair of the instances, which needs none.
+ */
 export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisContext = {}): RuleResult => {
   const view = getRegistryView(survey)
   const dependency = findProvenDependencyProblem(survey)
@@ -539,8 +611,18 @@ export const diagnoseRegistry = (survey: Survey, { lostSchemas }: DiagnosisConte
 
   const { backup, versions } = lostSchemas
   const because = `${describeUndecodableTopics(lostSchemas)}${describe(versions.map(describeSchemaVersion), `${backup} has`)}`
+  const loss = ruleMatches('schema-registry', because, view.stored.by)
+  const instances = diagnoseInstances(survey)
+  // Without the saved schemas, the recovery can neither create the topic nor finish an import.
+  const needsSchemas = needsNewSchemasTopic(survey) || isLeftInImportMode(view)
+  if (instances.holds === true && !needsSchemas)
+    return {
+      ...instances,
+      because: advise`${instances.because}; ${because}`,
+      evidence: [...instances.evidence, ...loss.evidence],
+    }
   return {
-    ...ruleMatches('schema-registry', because, view.stored.by),
+    ...loss,
     advice: advise`${kdrNext('recover', 'schema-registry', '--backup', lostSchemas.backup)} restores them; do that before new schemas take their ids`,
   }
 }

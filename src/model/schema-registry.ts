@@ -145,6 +145,8 @@ export interface RegistryInstance {
    * They prove no failure: a registry may list only the subjects that kdr's login may read.
    */
   readonly missed?: readonly string[]
+  /** Those of the missed versions that another instance shows. They prove that this instance is stale. */
+  readonly behindPeers?: readonly string[]
   /** Set if the topic has the mode READWRITE, and the instance still has another one after some seconds. */
   readonly hasOldMode?: true
   /** Set if the instance answers, but is still no member of the registry's group after some seconds. */

@@ -4,7 +4,8 @@
 //
 // 1. Diagnose the cluster, and wait a little if it may settle by itself.
 // 2. Choose the recovery that the diagnosis advises. Stop if the cluster is healthy, or if a person has to act.
-//    A cluster that no run has verified must pass a write test first, and so must a registry that lists too little.
+//    A cluster that no run has verified must pass a write test first, and so must a registry that lists too little
+//    or lacks schemas of a backup.
 // 3. Stop if that recovery has already been tried on the same state of the cluster.
 // 4. Run it. Stop if the operator has declined or interrupted it, or if an approval is missing.
 
@@ -14,7 +15,7 @@ import { NOTHING_CHANGED_EXITS } from '../engine/outcome.ts'
 import { isRunFinal } from '../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../errors.ts'
 import { listWaitingBrokers } from '../judgement/plans/start-order.ts'
-import { describeDifferingLists } from '../judgement/schema-registry.ts'
+import { describeDifferingLists, mayTestRegistry } from '../judgement/schema-registry.ts'
 import { hasFacts, listAllPartitions } from '../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../model/known.ts'
 import { addLosses, isLossFound, type Loss } from '../model/loss.ts'
@@ -145,6 +146,9 @@ const computeStateKey = ({ survey, diagnosis }: DiagnosedState): string =>
     sumPartitions(survey, ({ leader }) => Number(leader < 0)),
   ])
 
+const hasLostSchemas = ({ verdict, storedData }: Diagnosis): boolean =>
+  verdict === 'schema-registry' && storedData === 'missing'
+
 /** Returns the recovery that kdr may start by itself, or the reason to end the loop. */
 const chooseRecovery = (state: DiagnosedState, takeOver: string | null): RecoveryRequest | RecoveryEnd => {
   const { openRun, diagnosis } = state
@@ -153,7 +157,7 @@ const chooseRecovery = (state: DiagnosedState, takeOver: string | null): Recover
   // If the operator takes over a run that may still work, follow the diagnosis as if that run were not open.
   const action = openRun?.mayWork ? diagnosis.recovery : state.action
   // Schemas may have been deleted on purpose, so a person must ask for their restore.
-  if (action === null && verdict === 'schema-registry' && diagnosis.storedData === 'missing') return 'decision'
+  if (action === null && hasLostSchemas(diagnosis)) return 'decision'
   if (action === null) return verdict === 'healthy' || verdict === 'unknown' ? verdict : 'by-hand'
 
   const [recovery, resumed] = action === 'resume' ? [null, openRun] : [action, null]
@@ -371,7 +375,10 @@ const diagnoseAndTest = async <State extends DiagnosedState>(
     (end === 'healthy' || end === 'by-hand') &&
     !isKafkaFailing(state.diagnosis) &&
     describeDifferingLists(state.survey) !== null
-  return (endsHealthy && !isLeftToRun) || doubtsRegistry ? deps.testWrites(state) : state
+  // Lost schemas wait for a decision, and must not hide an instance that takes no write.
+  const endsWithLostSchemas =
+    end === 'decision' && state.action === null && hasLostSchemas(state.diagnosis) && mayTestRegistry(state.survey)
+  return ((endsHealthy || endsWithLostSchemas) && !isLeftToRun) || doubtsRegistry ? deps.testWrites(state) : state
 }
 
 /** Runs recoveries until the cluster is healthy or the loop must stop, as the top of this file describes. */

@@ -1,6 +1,6 @@
-// Compares each instance of the Schema Registry with the registry's topic and its group.
+// Compares each instance of the Schema Registry with the registry's topic, its group and the other instances.
 
-import { unique } from '../collections.ts'
+import { compact, unique } from '../collections.ts'
 import { isKnownTrue, type Known, listKnownValues, mapKnown } from '../model/known.ts'
 import {
   describeSchemaVersion,
@@ -23,7 +23,7 @@ export interface RegistryReading {
 }
 
 interface Difference {
-  readonly kind: 'missed' | 'old-mode' | 'outside-group' | 'foreign-leader'
+  readonly kind: 'missed' | 'behind-peers' | 'old-mode' | 'outside-group' | 'foreign-leader'
   readonly url: string
   readonly what: string
 }
@@ -46,6 +46,19 @@ const listMissedChanges = ({ stored }: RegistryView, { held }: RegistryInstance)
       .filter((key) => deleted.has(toVersionKey(key)))
       .map((key) => `the deletion of ${describeSchemaVersion(key)}`),
   ]
+}
+
+/** Lists the live versions that an instance lacks, although both the topic and another instance show them. */
+const listVersionsOfPeers = (
+  { view: { stored, instances }, heldByOtherLeader }: RegistryReading,
+  { held }: RegistryInstance,
+): readonly string[] => {
+  if (!stored.known || stored.value.isDenied || !held.known) return []
+  const lacking = subtractVersions(listLive(stored.value.keys), held.value).map(describeSchemaVersion)
+  if (lacking.length === 0) return []
+  const inMemory = listKnownValues(compact([...instances.map((each) => each.held), heldByOtherLeader]))
+  const shown = new Set(listLive(inMemory.flat()).map(describeSchemaVersion))
+  return lacking.filter((version) => shown.has(version))
 }
 
 /** A registry without modes always reports READWRITE, so kdr compares only that mode. */
@@ -77,6 +90,11 @@ const listDifferences = (reading: RegistryReading): readonly Difference[] => [
   ...reading.view.instances.flatMap((instance) =>
     listMissedChanges(reading.view, instance).map((what): Difference => ({ kind: 'missed', url: instance.url, what })),
   ),
+  ...reading.view.instances.flatMap((instance) =>
+    listVersionsOfPeers(reading, instance).map(
+      (what): Difference => ({ kind: 'behind-peers', url: instance.url, what }),
+    ),
+  ),
   ...listInstancesInOldMode(reading.view).map(({ url }): Difference => ({ kind: 'old-mode', url, what: '' })),
   ...listOutsiders(reading).map((url): Difference => ({ kind: 'outside-group', url, what: '' })),
   ...listForeignSchemas(reading).map((what): Difference => ({ kind: 'foreign-leader', url: '', what })),
@@ -102,6 +120,7 @@ export const readComparedRegistry = async (
     instances: view.instances.map((instance) => ({
       ...instance,
       ...(list('missed', instance.url).length > 0 && { missed: list('missed', instance.url) }),
+      ...(list('behind-peers', instance.url).length > 0 && { behindPeers: list('behind-peers', instance.url) }),
       ...(list('old-mode', instance.url).length > 0 && { hasOldMode: true as const }),
       ...(list('outside-group', instance.url).length > 0 && { isOutsideGroup: true as const }),
     })),

@@ -206,16 +206,24 @@ const parseRegistryGroup = ({
 const matchesUrl = ({ url, member: node }: RegistryEndpoint, otherUrl: string): boolean =>
   urlToHostPort(url) === urlToHostPort(otherUrl) || (node !== null && isListeningAt(node, otherUrl))
 
-/** Checks whether the leader answers. If it is not one of the known instances, kdr asks it at its advertised URL. */
+/**
+ * Checks whether the leader answers. If it is not one of the known instances, kdr asks it at its advertised URL. That
+ * URL does not matter for the only instance of a registry, because no other instance forwards writes to it.
+ */
 const checkLeader = async (
   context: RegistrySurveyContext,
-  leader: RegistryIdentity | null,
+  { leader, identities }: ReturnType<typeof parseRegistryGroup>,
   endpoints: readonly RegistryEndpoint[],
   instances: readonly RegistryInstance[],
 ): Promise<RegistryLeader | null> => {
   if (leader === null) return null
   const index = endpoints.findIndex((endpoint) => matchesUrl(endpoint, leader.url))
-  return { url: leader.url, answers: instances[index]?.reads ?? (await checkInstance(context, leader.url)).reads }
+  const answers = instances[index]?.reads ?? (await checkInstance(context, leader.url)).reads
+  const [only] = identities.length === 1 && instances.length === 1 ? instances : []
+  return {
+    url: leader.url,
+    answers: only?.member && isKnownTrue(only.reads) && !isKnownTrue(answers) ? only.reads : answers,
+  }
 }
 
 /**
@@ -320,7 +328,7 @@ const readRegistryOnce = async (
     readSchemasTopicContents(context, pendingInstances),
     pendingGroup,
   ])
-  const leader = groupState.known ? await checkLeader(context, groupState.value.leader, endpoints, instances) : null
+  const leader = groupState.known ? await checkLeader(context, groupState.value, endpoints, instances) : null
   const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
   const isUnmatched = (endpoint: RegistryEndpoint) =>
     groupState.known && !groupState.value.identities.some(({ url }) => matchesUrl(endpoint, url))

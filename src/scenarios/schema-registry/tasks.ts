@@ -26,6 +26,7 @@ import {
 import { checkBackupSchemas } from '../../steps/registry/compare-backup.ts'
 import { importSchemaManifest, leaveImportMode } from '../../steps/registry/import.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
+import { checkLeaderSettings } from '../../steps/registry/recoverable.ts'
 import { replaySchemas } from '../../steps/registry/replay.ts'
 import { compactSchemasTopic, replaceSchemasTopic } from '../../steps/registry/reshape.ts'
 import {
@@ -46,7 +47,7 @@ export const wireSchemaRegistry = (options: RecoveryOptions, compareWithStore?: 
   const writeTest = createReceipt<WriteTest>()
   // The first decision finds out what is wrong with the registry, and which schemas it is `expected` to have.
   const failure = identifyRegistryFailure({ ...options, compare, writeTest })
-  const schemaLoss = checkSchemaLoss(failure, compare !== undefined)
+  const schemaLoss = checkSchemaLoss(failure, compare)
   const replay = replaySchemas({
     id: 'replay-schemas',
     title: 'Write the records of the manifest into the topic',
@@ -100,7 +101,7 @@ export const wireSchemaRegistry = (options: RecoveryOptions, compareWithStore?: 
         ...importSchemaManifest(failure),
       ],
     }),
-    waitForRegistry: waitForRegistry('await-registry'),
+    waitForRegistry: [checkLeaderSettings(), waitForRegistry('await-registry')],
     leaveImportMode: leaveImportMode(failure, schemaLoss),
 
     restartUnwritable: restartUnwritableInstances(failure),

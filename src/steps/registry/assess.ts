@@ -27,26 +27,29 @@ import {
   diagnoseRegistry,
   findSignOfTopicLoss,
   getRegistryView,
+  isLeftInImportMode,
+  listAnsweringUrls,
   listLostSchemas,
   listUnexpectedSchemas,
   listUnsavedSchemas,
   needsNewSchemasTopic,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
-import type { StoreComparer } from '../../judgement/store-evidence.ts'
+import type { StoreComparer, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { advise, adviseDoctor, formatKdrCommand, joinAdvice, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
-import { isKnownAs, listKnownValues, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
+import { listKnownValues, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import {
   describeSchemaVersion,
   GLOBAL_SUBJECT,
+  getSubjectContext,
   type RegistryView,
   type SchemaKey,
   type SchemaManifest,
   toSchemaIdentity,
 } from '../../model/schema-registry.ts'
-import { listManifestRecords, SchemasTopicState, toSchemaKey } from '../../model/schemas/records.ts'
+import { findHighestId, listManifestRecords, SchemasTopicState, toSchemaKey } from '../../model/schemas/records.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { WriteTest } from '../../model/write-test.ts'
@@ -57,8 +60,8 @@ import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, plural, seconds } from '../../units.ts'
 import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
-import { compareBackupSchemas } from './compare-backup.ts'
-import { findRestartObstacle, resolveRecoverableRegistry } from './recoverable.ts'
+import { compareBackupSchemas, describeBackupComparison } from './compare-backup.ts'
+import { findRestartObstacle, refuseLeaderObstacle, resolveRecoverableRegistry } from './recoverable.ts'
 
 /** A manifest file that the operator has named. A resumed run checks by the digest that the file has not changed. */
 export interface SchemaManifestFile {
@@ -129,7 +132,8 @@ export const loadManifestRecords = async (
 ) => {
   const topic = loss.value().topic ?? getRegistryView(await world.survey())?.topic
   if (topic === undefined) throw new UndecidedError('check-registry')
-  return { topic, records: manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest)) }
+  const records = manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest))
+  return { topic, records, highestLostId: loss.value().highestLostId }
 }
 
 /** Returns the survey as it will be when the topic has the manifest's schemas, and the instances have read them. */
@@ -168,9 +172,6 @@ const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]):
 const findOriginalMode = ({ instances }: RegistryView): string | null =>
   instances.flatMap(({ mode }) => (mode.known && mode.value !== 'IMPORT' ? [mode.value] : []))[0] ?? null
 
-/** Whether an unfinished import has left the registry in mode IMPORT, in which no client can register a schema. */
-const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(({ mode }) => isKnownAs(mode, 'IMPORT'))
-
 const describeSchemas = (keys: readonly SchemaKey[]): string => joinTruncatedBy(keys, describeSchemaVersion, 3)
 
 /**
@@ -191,6 +192,23 @@ const findLostIds = async (world: ReadWorld, { topic, stored }: RegistryView) =>
   return { any: describeAbove(0), unreserved: describeAbove(highestId) }
 }
 
+/** Lists the versions of the backup that the registry is known to lack. */
+const listLackedVersions = (lost: StoreEvidence['lostSchemas'] | undefined): readonly SchemaKey[] =>
+  lost?.known === true && lost.value !== null ? lost.value.versions : []
+
+/**
+ * Returns the highest id of the backup that the registry would give to a new schema once it starts, or 0. The store is
+ * read only if no instance answers. Otherwise a start adds no risk, and need not wait for the store.
+ */
+const findUnreservedBackupId = async (world: ReadWorld, now: Survey, topic: string, compare?: StoreComparer) => {
+  if (compare === undefined || listAnsweringUrls(now).length > 0) return 0
+  const lacked = listLackedVersions((await compare(now))?.lostSchemas)
+  if (lacked.length === 0) return 0
+  const state = new SchemasTopicState(await readSchemaRecords(world, topic, world.clock.deadline(hours(1))))
+  const contexts = unique(lacked.map(({ subject }) => getSubjectContext(subject)))
+  return contexts.some((each) => findHighestId(lacked, each) > state.findHighestId(each)) ? findHighestId(lacked) : 0
+}
+
 interface RegistryCriteria {
   readonly schemas: SchemaManifestFile | null
   /** Whether the run continues if the registry already works again. It then only verifies it. */
@@ -208,9 +226,11 @@ const assessHungInstances = async (
 ): Promise<RegistryIncident['hung']> => {
   const nodes = compact(view.instances.map(({ hangs, member }) => hangs === true && member))
   if (nodes.length === 0) return []
-  const backup = compare && (await compareBackupSchemas(now, compare))
+  const lost = (await compare?.(now))?.lostSchemas
+  const backup = compare && describeBackupComparison(lost)
   const [lostSinceSaved] = compact([
-    backup?.repair && backup.text,
+    // The topic has a record of each deletion on purpose, so such a schema is no sign of a loss.
+    listLostSchemas(view, listLackedVersions(lost)).length > 0 && backup?.text,
     listLostSchemas(view, restorable).length > 0 && `${view.topic} has lost schemas of the export`,
   ])
   const sign = lostSinceSaved ?? (await findLostIds(world, view)).unreserved
@@ -264,7 +284,8 @@ const resolveRegistryIncident = async (
   // The run keeps the list of the instances' nodes.
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const view = found.target
-  const obstacle = findRestartObstacle(now, writeTest)
+  // Lost schemas can be restored without a leader.
+  const obstacle = findRestartObstacle(now, writeTest) ?? (file === null ? refuseLeaderObstacle(now) : null)
   if (obstacle !== null) return obstacle
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
@@ -372,13 +393,15 @@ export interface SchemaLoss {
   /** The registry's topic. It is null in the journals of older versions. */
   readonly topic: string | null
   readonly lost: number
+  /** The highest id that only the configured backup has, and that a replay must skip. It is 0 if there is none. */
+  readonly highestLostId: number
   readonly because: string
 }
 
 const resolveSchemaLoss = async (
   world: ReadWorld,
   { value }: RegistryDecision,
-  hasBackup: boolean,
+  compare: StoreComparer | undefined,
 ): Promise<StepResolution<SchemaLoss>> => {
   const { safe: restorable, expected, raw: hasRawRecords, stale: staleInstances } = value()
   const now = await world.survey()
@@ -390,6 +413,7 @@ const resolveSchemaLoss = async (
         how: 'replay',
         topic: view.topic,
         lost: expected.length,
+        highestLostId: 0,
         because: `${view.topic} must be created again`,
       },
     }
@@ -397,8 +421,8 @@ const resolveSchemaLoss = async (
 
   const { keys, modes, isDenied } = view.stored.value
   const missing = subtractSchemas(expected, keys)
-  const toLoss = (how: SchemaLoss['how'], because: string) => ({
-    target: { how, topic: view.topic, lost: missing.length, because },
+  const toLoss = (how: SchemaLoss['how'], because: string, highestLostId = 0) => ({
+    target: { how, topic: view.topic, lost: missing.length, highestLostId, because },
   })
   const nothingMissing = `${view.topic} has all ${expected.length} expected schemas`
   const isImporting = modes[GLOBAL_SUBJECT] === 'IMPORT' || isLeftInImportMode(view)
@@ -408,11 +432,13 @@ const resolveSchemaLoss = async (
     if (restorable.length > 0 && isImporting)
       return toLoss('import', `${nothingMissing}, but the registry was left in mode IMPORT`)
     const unreserved = mayAppend ? (await findLostIds(world, view)).unreserved : null
-    if (unreserved !== null) return toLoss('replay', unreserved)
+    const lostId = mayAppend ? await findUnreservedBackupId(world, now, view.topic, compare) : 0
+    if (unreserved !== null || lostId > 0)
+      return toLoss('replay', unreserved ?? `the backup has schema ids that ${view.topic} has lost`, lostId)
     if (expected.length > 0) return toLoss('none', nothingMissing)
     return toLoss(
       'none',
-      hasBackup
+      compare !== undefined
         ? `${view.topic} has no schemas; kdr compares with the backup later`
         : 'not checked: kdr has no earlier list of schemas',
     )
@@ -445,15 +471,15 @@ const resolveSchemaLoss = async (
   }
 }
 
-export const checkSchemaLoss = (incident: RegistryDecision, hasBackup: boolean): Decision<SchemaLoss> =>
+export const checkSchemaLoss = (incident: RegistryDecision, compare: StoreComparer | undefined): Decision<SchemaLoss> =>
   decide<SchemaLoss>({
     id: 'prove-loss',
     title: 'Check whether schemas are lost',
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3) },
-    migrate: (journalled) => ({ topic: null, ...journalled }),
-    resolve: (world) => resolveSchemaLoss(world, incident, hasBackup),
+    migrate: (journalled) => ({ topic: null, highestLostId: 0, ...journalled }),
+    resolve: (world) => resolveSchemaLoss(world, incident, compare),
     summary: ({ because }) => because,
   })
 

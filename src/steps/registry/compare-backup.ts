@@ -1,7 +1,12 @@
 // Compares a recovered Schema Registry with the configured backup. It restores nothing, because the missing schemas may
 // have been deleted on purpose.
 import { decide, type Step } from '../../engine/step.ts'
-import { describeLostSchemas, type StoreComparer, toSchemaRestoreCommand } from '../../judgement/store-evidence.ts'
+import {
+  describeLostSchemas,
+  type StoreComparer,
+  type StoreEvidence,
+  toSchemaRestoreCommand,
+} from '../../judgement/store-evidence.ts'
 import { buildLossFinding } from '../../model/loss.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
@@ -16,8 +21,10 @@ interface BackupComparison {
   readonly repair: readonly string[] | null
 }
 
-export const compareBackupSchemas = async (now: Survey, compare: StoreComparer): Promise<BackupComparison> => {
-  const lost = (await compare(now))?.lostSchemas
+export const compareBackupSchemas = async (now: Survey, compare: StoreComparer): Promise<BackupComparison> =>
+  describeBackupComparison((await compare(now))?.lostSchemas)
+
+export const describeBackupComparison = (lost: StoreEvidence['lostSchemas'] | undefined): BackupComparison => {
   const notCompared = (state: BackupComparison['state'], why: string) => ({
     state,
     text: `not compared with a backup: ${why}`,
@@ -30,7 +37,7 @@ export const compareBackupSchemas = async (now: Survey, compare: StoreComparer):
     : { state: 'compared', text: describeLostSchemas(lost.value), repair: toSchemaRestoreCommand(lost.value) }
 }
 
-/** Builds the step. It comes after the restarts, so that a slow store cannot delay them. */
+/** Builds the step. It comes after the restarts, and reports what the running registry lacks. */
 export const checkBackupSchemas = (compare: StoreComparer): Step =>
   decide<BackupComparison>({
     id: 'compare-backup-schemas',

@@ -1,13 +1,20 @@
 // Decides whether kdr can recover this cluster's Schema Registry at all. This is the first check of a Schema Registry
-// recovery.
+// recovery. The check of the instances' settings is repeated once they all run.
 
-import type { StepResolution } from '../../engine/step.ts'
-import { findRegistryMixUp, getRegistryView, OTHER_REGISTRY_ADVICE } from '../../judgement/schema-registry.ts'
+import { inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import {
+  findLeaderObstacle,
+  findRegistryMixUp,
+  getRegistryView,
+  OTHER_REGISTRY_ADVICE,
+} from '../../judgement/schema-registry.ts'
 import { advise, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import type { RegistryView } from '../../model/schema-registry.ts'
 import type { Diagnosis } from '../../model/survey.ts'
 import { isKafkaFailing, nameVerdict, type Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
+import { PROJECTED_SOURCE } from '../../survey/projection.ts'
+import { seconds } from '../../units.ts'
 
 /** Returns the registry, or a refusal if Kafka must be recovered first, or the registry is missing or unsupported. */
 export const resolveRecoverableRegistry = (now: Survey, diagnosis: Diagnosis): StepResolution<RegistryView> => {
@@ -42,3 +49,26 @@ export const findRestartObstacle = (now: Survey, writeTest: WriteTest | undefine
   const mixUp = findRegistryMixUp(now)
   return mixUp && { blocked: mixUp.because, hint: mixUp.advice }
 }
+
+/** Returns a refusal if a setting leaves the registry without a usable leader. */
+export const refuseLeaderObstacle = (now: Survey) => {
+  const obstacle = findLeaderObstacle(now)
+  return obstacle && { blocked: obstacle.because, hint: obstacle.advice }
+}
+
+/** Builds the step that ends the run before a wait for a leader that cannot come. */
+export const checkLeaderSettings = (): Step =>
+  inspect<null>({
+    id: 'check-leader-settings',
+    title: 'Check that an instance can lead',
+    why: 'No restart helps if no instance may lead, or if the leader advertises a wrong address.',
+    aspects: ['members', 'registry'],
+    budget: { expected: seconds(2) },
+    resolve: async (world) => {
+      const now = await world.survey(['members', 'registry'])
+      const refusal = now.registry.by === PROJECTED_SOURCE ? null : refuseLeaderObstacle(now)
+      return refusal ?? { target: null }
+    },
+    isRoutine: () => true,
+    summary: () => 'kdr sees no setting that prevents it',
+  })

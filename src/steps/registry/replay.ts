@@ -33,6 +33,8 @@ interface SavedSchemas {
   readonly records: readonly SchemaRecord[]
   /** Set if no schema can have been registered after these. */
   readonly isCurrent?: boolean
+  /** The highest id of a lost schema that these records lack, if one is known. */
+  readonly highestLostId?: number
 }
 
 /** Returns null if this run restores no schemas. */
@@ -68,7 +70,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
   return async (world: ReadWorld, savedWins: boolean, signal = world.clock.deadline(hours(1))) => {
     const source = await load(world, signal)
     if (source === null) return null
-    const { topic, records, isCurrent = false } = source
+    const { topic, records, isCurrent = false, highestLostId = 0 } = source
     const liveRecords = await readSchemaRecords(world, topic, signal)
     const saved = replaySchemaRecords(records).versions
     const versions = [...saved, ...replaySchemaRecords(liveRecords).versions]
@@ -79,7 +81,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     // A topic with a subject may use a lost id unless kdr has read it.
     const isIncomplete = sample.isCutShort || sample.unread.some(({ hasSubject }) => hasSubject)
     const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
-    const highestLost = Math.max(assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
+    const highestLost = Math.max(highestLostId, assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
     const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent })
     return { ...merge, ...sample, topic, live: liveRecords, saved }
   }

@@ -100,13 +100,23 @@ describe('an instance whose reader has died', () => {
   it.each([
     [2, false],
     [60, true],
-  ])('for %i s is suspected: %s', async (lag, isSuspected) => {
+  ])('for %i s is stale: %s', async (lag, isStale) => {
     const simulation = await openWithSchemas()
     setFault(simulation, 1, 'kill-registry-reader')
     await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [encodeSchemaRecord(NEW_SCHEMA)], NO_ABORT)
     simulation.state.time.after(seconds(lag), () => setFault(simulation, 1, undefined))
-    const { verdict, notSeen } = await diagnose(simulation)
-    expect([verdict, spellCommands(notSeen).join().includes('does not show late 1')]).toEqual(['healthy', isSuspected])
+    const { verdict, because } = await diagnose(simulation)
+    expect(verdict).toBe(isStale ? 'schema-registry' : 'healthy')
+    expect(spellCommands(because).includes('lacks late 1')).toBe(isStale)
+  })
+
+  it.each([[[1]], [[0, 1]]])('restarts in mode READONLY only if a peer has what it lacks: %j', async (broken) => {
+    const simulation = await openWithSchemas()
+    await simulation.write.registry.setMode(FIRST, null, 'READONLY', NO_ABORT)
+    const names = broken.map((at) => setFault(simulation, at, 'kill-registry-reader'))
+    await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [encodeSchemaRecord(NEW_SCHEMA)], NO_ABORT)
+    const { exit, why } = await executeRun(compose(simulation, ['restart']))
+    expect([exit, listStops(simulation)], why).toEqual(broken.length === 1 ? ['ok', names] : ['refused', []])
   })
 
   it('is restarted without a write test if it has missed the end of a read-only mode', async () => {
@@ -188,6 +198,56 @@ it('restarts an instance that has left its group', async () => {
   simulation.state.registries.joined.delete(setFault(simulation, 1, undefined))
   expect((await diagnose(simulation)).because).toContain('is no member of group')
   await expectHealed(simulation, ['restart'])
+})
+
+describe('a setting that leaves the registry without a usable leader', () => {
+  /** Changes what the instances tell their group. */
+  const editGroup = ({ ports: { kafka } }: Simulation, edit: (json: string) => string) => {
+    const { describeGroup } = kafka
+    const editBytes = (bytes: Buffer) => Buffer.from(edit(bytes.toString()))
+    kafka.describeGroup = async (...request) => {
+      const group = await describeGroup(...request)
+      const members = group.members.map((each) => ({
+        ...each,
+        metadata: editBytes(each.metadata),
+        assignment: editBytes(each.assignment),
+      }))
+      return { ...group, members }
+    }
+  }
+  const advertiseWrongly = (json: string) => json.replaceAll('"127.0.0.1","port":19081', '"127.0.0.9","port":19081')
+  const forbidLeading = (json: string) =>
+    json.replace('"master_eligibility":true', '"master_eligibility":false').replace(/"master_identity":.*/, '"x":0}')
+  const SETTINGS = [
+    ['host.name', advertiseWrongly, /^registry1 runs and leads, but advertises http:..127.0.0.9:19081/],
+    ['leader.eligibility', forbidLeading, /^no instance may lead/],
+  ] as const
+
+  it.each(SETTINGS)('is named, and nothing restarts: %s', async (setting, edit, reason) => {
+    const simulation = await openWithSchemas()
+    editGroup(simulation, edit)
+    const { because, instead, recovery } = await diagnose(simulation)
+    expect(spellCommands(because)).toMatch(reason)
+    expect([spellCommands(instead), recovery]).toEqual([expect.stringContaining(setting), null])
+    const { exit, hint } = await executeRun(compose(simulation, ['restart']))
+    expect([exit, hint, listStops(simulation)]).toEqual(['refused', expect.stringContaining(setting), []])
+  })
+
+  it.each(SETTINGS)('is named once a stopped instance is back: %s', async (setting, edit) => {
+    const simulation = await openWithSchemas()
+    editGroup(simulation, edit)
+    await simulation.faults.inject('stop-registry', {}, NO_ABORT)
+    const { why, hint } = await executeRun(compose(simulation, ['restart']))
+    expect(`${why} ${hint}`).toContain(setting)
+    expect(listStops(simulation)).toEqual([])
+    expect(await readServedVersions(simulation, FIRST)).toEqual(SAMPLE_VERSIONS)
+  })
+
+  it('does not matter for the address of a single instance', async () => {
+    const simulation = await openWithSchemas({ registries: 1 })
+    editGroup(simulation, advertiseWrongly)
+    expect((await diagnose(simulation)).verdict).toBe('healthy')
+  })
 })
 
 it.each([true, false])('judges a leader that kdr does not know by its schemas (foreign: %s)', async (isForeign) => {

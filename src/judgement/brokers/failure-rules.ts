@@ -18,6 +18,7 @@ import {
   type StartObstacle,
   SUBFOLDER_ADVICE,
 } from '../starts/obstacles.ts'
+import { findMissingLeader } from '../starts/quorum-address.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
 import { addStartErrors, findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
@@ -180,7 +181,7 @@ const MOVE_ALL_NOTE = 'kdr offers to move its files aside, if other brokers have
  * most container images format it before the start. So outside kdr's own machine, this counts as the failure only if
  * the broker has logged that the directory is not formatted.
  */
-export const classifyByMissingIdentity: FailureRule = (facts) => {
+const classifyByMetaProperties: FailureRule = (facts) => {
   if (facts.running) return null
   const tooDeep = toObstacleFailure(findSubfolderObstacle(facts.node))
   const { path, state, partitionFolders } = facts.node.volumes.find((volume) => lacksIdentity(volume.state)) ?? {}
@@ -193,6 +194,17 @@ export const classifyByMissingIdentity: FailureRule = (facts) => {
   const doubt = partitionFolders === undefined ? `. If the broker's data is in a subfolder, ${SUBFOLDER_ADVICE}` : ''
   return buildFailure('no-identity', 'no', `${because}${doubt}`, adviseFormatInPlace(facts.survey), state.by)
 }
+
+/** Reports voters that lack the leader of the quorum. The broker cannot register, whatever else has happened to it. */
+const classifyByVoters: FailureRule = ({ survey, broker, node, running }) => {
+  const mayBeRegistered = running && !isKnownAs(broker.registered, false)
+  const missing = mayBeRegistered ? null : findMissingLeader(survey, node)
+  return missing?.isProven ? buildFailure('fatal-start-up', 'no', missing.because, missing.cure, missing.by) : null
+}
+
+/** Reports a broker that lacks what ties it to its cluster: the leader among its voters, or its meta.properties. */
+export const classifyByMissingIdentity: FailureRule = (facts) =>
+  classifyByVoters(facts) ?? classifyByMetaProperties(facts)
 
 const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'
 

@@ -5,9 +5,9 @@ import { compact, groupBy } from '../../collections.ts'
 import type { Message } from '../../model/advice.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
-import { isKnownAs, valueForDisplay } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, valueForDisplay } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../../model/node.ts'
-import type { Diagnosis, Survey } from '../../model/survey.ts'
+import { type Diagnosis, findBrokerById, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { classifyFailure, describeFullDisk } from '../brokers/classify-failure.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
@@ -18,13 +18,14 @@ import { joinTruncated } from '../findings.ts'
 import { findLoggedCure } from '../starts/cures.ts'
 import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findStartObstacle } from '../starts/obstacles.ts'
+import { adviseOnUnreachedQuorum, findMissingLeader } from '../starts/quorum-address.ts'
 import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
 interface NodeCause {
   readonly node: string
   /** The broker's id. Null if the node is not a broker, or its id is not known. */
   readonly broker: number | null
-  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop' | 'cut-off'
+  readonly kind: BrokerFailureKind | 'repeated-error' | 'crash-loop' | 'cut-off' | 'quorum-setting'
   readonly because: string
   /** What to repair before the node starts, or null if kdr knows of nothing. */
   readonly advice: Message | null
@@ -75,6 +76,19 @@ const findCutOff = (now: Survey, broker: number | null): Cause | null => {
   }
 }
 
+/** Shows how an unregistered broker's setting differs from a working quorum, where that proves no fault. */
+const findQuorumDifference = (now: Survey, node: ClusterNode, broker: number | null): Cause | null => {
+  const registered = broker === null ? undefined : findBrokerById(now, broker)?.registered
+  if (registered === undefined || !isKnownFalse(registered) || !hasQuorum(now)) return null
+  const missing = findMissingLeader(now, node)
+  if (missing !== null) return { kind: 'quorum-setting', because: missing.because, advice: missing.cure }
+
+  const { isOutdated, cure } = adviseOnUnreachedQuorum(now, node)
+  return isOutdated && (node.hasLostQuorum || node.repeatedErrors !== undefined)
+    ? { kind: 'quorum-setting', because: 'it may have a wrong address of the quorum', advice: cure }
+    : null
+}
+
 /** Detects that the platform starts the node again and again. Such a node may run at this moment. */
 const findCrashLoop = (node: ClusterNode, hasLoggedCause: boolean): Cause | null => {
   const restartCount = valueForDisplay(node.restarts, 0)
@@ -110,7 +124,7 @@ const listCausesOfNode = (now: Survey, node: ClusterNode): readonly NodeCause[] 
     findCutOff(now, broker),
     findCrashLoop(node, findExitCause(node) !== undefined),
     logged?.because !== classified?.because && logged,
-    classified,
+    classified ?? findQuorumDifference(now, node, broker),
     repeated !== null && {
       kind: 'repeated-error',
       because: repeated,
@@ -143,6 +157,7 @@ const KINDS_WITH_SHORT_ADVICE: readonly NodeCause['kind'][] = [
   'fatal-start-up',
   'exited',
   'cut-off',
+  'quorum-setting',
   'repeated-error',
 ]
 

@@ -1,13 +1,14 @@
-// Compares the settings by which nodes find their quorum. A difference is never proof, because one server may have many
-// names. So it explains a failure, and forbids no start.
-import { groupBy, unique } from '../../collections.ts'
+// Compares the settings by which nodes find their quorum. A difference in addresses is never proof, because one server
+// may have many names. So it explains a failure, and forbids no start. Only the ids of the voters can prove a fault.
+import { compact, groupBy, unique } from '../../collections.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
 import { parseZooKeeperConnect } from '../../model/formats/zookeeper-data.ts'
-import { valueForDisplay } from '../../model/known.ts'
+import { isKnownAs, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
-import { isBrokerUp } from '../brokers/status.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
-import { getZooKeeperView, listBrokersOnNodes } from '../survey-views.ts'
+import { getKraftView, getZooKeeperView, listBrokersOnNodes } from '../survey-views.ts'
 
 const VOTERS_KEY = 'controller.quorum.voters'
 const BOOTSTRAP_KEY = 'controller.quorum.bootstrap.servers'
@@ -36,6 +37,66 @@ const getQuorumSetting = ({ configured, zookeeperConnect }: ClusterNode): Quorum
 
 const listAddresses = (node: ClusterNode): readonly string[] =>
   (getQuorumSetting(node)?.entries ?? []).map((entry) => entry.replace(/^\d+@/, ''))
+
+/** Returns the addresses in the node's controller.quorum.voters by id, or null if kdr could not read such a list. */
+const parseVoters = ({ configured }: ClusterNode): ReadonlyMap<number, string> | null => {
+  const entries = (configured?.known ? configured.value[VOTERS_KEY] : undefined)?.match(/[^\s,]+/g) ?? []
+  const voters = compact(entries.map((entry) => /^(\d+)@(.+)$/.exec(entry)))
+  // An entry may be a placeholder that a start script replaces.
+  return entries.length === 0 || voters.length < entries.length
+    ? null
+    : new Map(voters.map(([, id, address = '']) => [Number(id), address]))
+}
+
+/** Returns the leader of a static quorum that works. A dynamic quorum (KIP-853) tells the brokers its voters itself. */
+const findStaticLeader = (now: Survey): number | null => {
+  const view = getKraftView(now)
+  if (view === null || !hasQuorum(now) || !view.voters.known) return null
+  return view.voters.value.some(({ directoryId }) => directoryId !== undefined)
+    ? null
+    : valueOrSafeChoice(view.leaderId, null)
+}
+
+const adviseOnVoters = (now: Survey, leader: number): string => {
+  const node = valueForDisplay(now.members, []).find(
+    ({ id, roles }) => roles.includes('controller') && isKnownAs(id, leader),
+  )
+  const right = node !== undefined && parseVoters(node)?.has(leader) ? getQuorumSetting(node)?.text : undefined
+  const change = right === undefined ? `list every controller in ${VOTERS_KEY}` : `set ${right}, as on the leader`
+  // A container keeps its variables until it is replaced.
+  return ['kubernetes', 'docker'].includes(now.target.platform) ? `${change}, and apply that change` : change
+}
+
+/**
+ * Finds out whether the voters of a broker lack the leader of the quorum. The broker then finds no controller, and no
+ * restart helps. That is not proven if such a broker serves: a start script may replace the setting that kdr has read.
+ */
+export const findMissingLeader = (now: Survey, broker: ClusterNode) => {
+  const leader = findStaticLeader(now)
+  const lacksLeader = (node: ClusterNode | undefined) =>
+    leader !== null && node !== undefined && parseVoters(node)?.has(leader) === false
+  if (leader === null || !lacksLeader(broker)) return null
+  const servesAllTheSame = ({ id }: { readonly id: number }) =>
+    lacksLeader(findBrokerNode(now, id)) && isBrokerUp(now, id)
+  return {
+    because: `its setting ${getQuorumSetting(broker)?.text} lacks controller ${leader}, which leads the quorum`,
+    cure: adviseOnVoters(now, leader),
+    isProven: now.brokers.known && !now.brokers.value.some(servesAllTheSame),
+    by: broker.configured?.by ?? 'its settings',
+  }
+}
+
+/**
+ * Returns what to change before `kdr recover ...recovery`, if the voters of each of these brokers lack the leader.
+ * Otherwise the result is empty, because the recovery can help at least one of them.
+ */
+export const adviseOnMissingLeader = (now: Survey, brokers: readonly number[], recovery: readonly string[]) => {
+  const found = compact(brokers.map((id) => findBrokerNode(now, id))).map((node) => findMissingLeader(now, node))
+  const [first] = found
+  return first && found.length === brokers.length && found.every((each) => each?.isProven)
+    ? { advice: `on ${nameBrokers(brokers)}, ${first.cure}. Then restart with`, command: ['recover', ...recovery] }
+    : {}
+}
 
 /** Groups the nodes whose setting is known by its value. */
 const groupBySetting = (nodes: readonly ClusterNode[]): readonly (readonly ClusterNode[])[] => {
@@ -73,7 +134,7 @@ export const adviseOnQuorumSettings = (nodes: readonly ClusterNode[]): string =>
 
 /**
  * Says what to change if a broker has not reached a quorum that works. `isOutdated` means that its setting has none of
- * the addresses at which kdr, or a node that works, finds the quorum.
+ * the addresses at which kdr, or a node that works, finds the quorum. Of a list of voters, only the leader's counts.
  */
 export const adviseOnUnreachedQuorum = (now: Survey, broker: ClusterNode) => {
   const isZooKeeper = getZooKeeperView(now) !== null
@@ -91,7 +152,10 @@ export const adviseOnUnreachedQuorum = (now: Survey, broker: ClusterNode) => {
   const where = shown.length === 0 ? quorum : `${quorum} at ${joinTruncated(shown)}`
   // Containers usually name a service, which is the address of no node.
   const canCompare = used.length > 0 || (own.length > 0 && !['kubernetes', 'docker'].includes(now.target.platform))
-  const isListed = listAddresses(broker).some((address) => used.includes(address) || own.includes(address))
+  const ofLeader = parseVoters(broker)?.get(findStaticLeader(now) ?? -1)
+  const isListed = (ofLeader === undefined ? listAddresses(broker) : [ofLeader]).some(
+    (address) => used.includes(address) || own.includes(address),
+  )
   if (setting !== null && canCompare && !isListed)
     return { isOutdated: true, cure: `correct the address of the quorum: the broker has ${setting.text}, but ${where}` }
   const address = setting?.text ?? (isZooKeeper ? 'zookeeper.connect' : VOTERS_KEY)

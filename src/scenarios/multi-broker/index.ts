@@ -22,6 +22,7 @@ import {
 import type { ScenarioDecision } from '../../judgement/diagnosis/table.ts'
 import { KEEP_FAILED_DISKS, KEEP_IN_SYNC_BROKERS, NO_UNCLEAN_ELECTION } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { adviseOnMissingLeader } from '../../judgement/starts/quorum-address.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
 import { countMajority } from '../../model/quorum.ts'
@@ -69,6 +70,7 @@ const severalBrokersDownRule: DiagnosisRule = {
         because: describeBrokersDown(down, facts),
         evidence: listBrokerEvidence(facts, 'multi-broker', down),
         brokers: down,
+        ...adviseOnMissingLeader(facts.survey, down, ['multi-broker', '--if-needed']),
         ...adviseBeforeRestart(facts, ['multi-broker', '--if-needed']),
       }
 

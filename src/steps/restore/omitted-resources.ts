@@ -12,7 +12,7 @@ const CONSEQUENCES: Readonly<Record<string, string>> = {
   Secret:
     'missing in the cluster, or with another key or password than in the backup. ' +
     'Clients with old certificates or passwords may be locked out, so give them new ones. ' +
-    `Only ${nameCommand('recover complete-loss')} restores Secrets, into a cluster without records`,
+    `Only ${nameCommand('recover')} complete-loss restores Secrets, into a cluster without records`,
   KafkaUser: 'missing in the cluster. Apply your manifests again',
   KafkaTopic:
     'missing in the cluster, so the Topic Operator does not manage the topic. ' +

@@ -1,5 +1,5 @@
-// The one table that says when each test file runs. A file belongs to the first row that matches it, and a new file gets
-// the last row of its folder. test/plan.mjs fails on a file without a row, and on a pattern without a file.
+// The one table that says when each test file runs. A file belongs to the first row that matches it, and a new file
+// gets the last row of its folder. test/plan.mjs fails on a file without a row, and on a pattern without a file.
 //
 // `when` is one of these:
 //
@@ -222,8 +222,8 @@ export const SCHEDULE = [
     ],
   },
 
-  // In Docker and on Kubernetes, a release drills every scenario in one mode, and runs the tests of the adapters and one
-  // file for each feature that no drill reaches. The other suites there also run on processes.
+  // In Docker and on Kubernetes, a release drills every scenario in one mode, and runs the tests of the adapters and
+  // one file for each feature that no drill reaches. The other suites there also run on processes.
   {
     when: 'release',
     files: [
@@ -236,8 +236,8 @@ export const SCHEDULE = [
 ]
 
 /**
- * What `npm run test:search` plays with fresh seeds: `seeds` of them in each round, in the tests that match `title`. The
- * files get them as KDR_SEED=7,12.
+ * What `npm run test:search` plays with fresh seeds: `seeds` of them in each round, in the tests that match `title`.
+ * The files get them as KDR_SEED=7,12.
  */
 export const SEARCHES = [
   { files: ['simulated/searches/random-faults'], seeds: 20, title: 'random seed' },

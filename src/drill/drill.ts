@@ -7,6 +7,7 @@
 // 5. Read the ledger back, and count the acknowledged records that are missing.
 //
 // Only disposable clusters have a `FaultInjector`, so a drill cannot break any other cluster.
+import { AnswerLog } from '../engine/answer-log.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'
@@ -14,6 +15,7 @@ import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr, kdrNext } from '../model/advice.ts'
 import { hasFacts, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
+import { isMissedAnswer } from '../model/missed-answers.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { type Diagnosis, nameVerdict, type Survey } from '../model/survey.ts'
 import { toOnlyStore } from '../operations/backups.ts'
@@ -22,11 +24,11 @@ import { type OperationPorts, onOpenWorld } from '../operations/ports.ts'
 import { recover } from '../operations/recover/recover.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { FaultInjector } from '../ports/faults.ts'
-import { poll } from '../ports/retry.ts'
+import { DEFAULT_STALL_TIMEOUT_MS, poll, retry } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
-import { formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
+import { formatDuration, formatInstant, type Instant, type Millis, minutes, seconds } from '../units.ts'
 import { type DrillLedger, type LedgerScore, openLedger, removeOldLedgers } from './ledger.ts'
 import { type BackedUpDrill, DRILL_SURVEY_TIMEOUT_MS, type PreparedDrill } from './prepare.ts'
 import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetup } from './report.ts'
@@ -45,7 +47,7 @@ export interface DrillRequest extends DrillSetup {
   readonly before: DrillReport['phases']
 }
 
-/** The diagnosis must find the fault within this time. */
+/** The diagnosis must find the fault within this time, counted from its last missed answer. */
 const DIAGNOSIS_TIMEOUT_MS: Millis = seconds(60)
 /**
  * How long the drill waits for the expected verdict. During an election or a session timeout, the diagnosis may differ.
@@ -88,7 +90,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
   const { phases, timed } = createPhaseTimer(clock, onPhase, request.before)
   const ports = { clock, kafka: deps.ports.kafka, probe: deps.write.probe }
   const healthy = await timed('check that it is healthy', () => waitUntilHealthy(request))
-  await removeOldLedgers(ports, signal, onPhase)
+  await retryMissedAnswers(request, () => removeOldLedgers(ports, signal, onPhase))
 
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
   const ledger = await openLedger(ports, listAllBrokerIds(healthy), signal)
@@ -110,7 +112,9 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     if (save !== undefined) backedUp = await timed('make a full and an incremental backup', () => save(ledger, healthy))
     const surveyBeforeFault =
       backedUp?.before ??
-      (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
+      (await retryMissedAnswers(request, () =>
+        takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal),
+      ))
     const faultAt = formatInstant(clock.now())
     const brokenNodes = await timed(`break it: ${request.fault}`, () =>
       request.faults.inject(request.fault, backedUp?.victim ?? {}, signal),
@@ -223,16 +227,50 @@ const assessLedgerLoss = async (
   }
 }
 
-/** Diagnoses until `isFinal` is true or the time is up. The backups of a disposable cluster prove no loss. */
-const pollDiagnosis = async ({ deps, operations }: DrillRequest, isFinal: (diagnosis: Diagnosis) => boolean) => {
+const readStallTimeout = async ({ operations }: DrillRequest): Promise<Millis> =>
+  (await operations.openWorld('read')).settings.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS
+
+/** Repeats work of the drill itself that is harmless to repeat, for as long as a run would wait for an answer. */
+const retryMissedAnswers = async <T>(request: DrillRequest, work: () => Promise<T>): Promise<T> =>
+  retry(request.deps.ports.clock, work, {
+    when: isMissedAnswer,
+    every: seconds(1),
+    timeout: await readStallTimeout(request),
+    signal: request.deps.interrupt.signal,
+  })
+
+/**
+ * Diagnoses until `isFinal` is true or the time is up. While the verdict is unknown for lack of an answer, as on a busy
+ * machine, it waits as a run does. The backups of a disposable cluster prove no loss.
+ */
+const pollDiagnosis = async (request: DrillRequest, isFinal: (diagnosis: Diagnosis) => boolean) => {
+  const { deps, operations, onPhase } = request
+  const { clock } = deps.ports
   const { signal } = deps.interrupt
   const world = { ...(await operations.openWorld('read')), observe: deps.observe }
-  const read = () => diagnose({ world, signal, skipsClients: true }, { ...operations, stores: toOnlyStore(null) })
-  return poll(deps.ports.clock, read, {
-    until: ({ diagnosis }) => isFinal(diagnosis),
+  const stallTimeout = await readStallTimeout(request)
+  const answers = new AnswerLog(clock)
+  answers.assumeContact()
+  const read = async () => {
+    const findings = await diagnose({ world, signal, skipsClients: true }, { ...operations, stores: toOnlyStore(null) })
+    if (findings.diagnosis.verdict === 'unknown') answers.noteSurvey(findings.survey)
+    return findings
+  }
+
+  const start = clock.monotonic()
+  let isNoted = false
+  const noteLongWait = (): void => {
+    if (isNoted || answers.missedAt.survey < start + DIAGNOSIS_TIMEOUT_MS) return
+    isNoted = true
+    onPhase(`the cluster answers too slowly, so kdr asks again for up to ${formatDuration(stallTimeout)}`)
+  }
+  const isOverdue = () => clock.monotonic() - Math.max(start, answers.missedAt.survey) >= DIAGNOSIS_TIMEOUT_MS
+  return poll(clock, read, {
+    until: ({ diagnosis }) => isFinal(diagnosis) || isOverdue(),
     every: seconds(1),
-    timeout: DIAGNOSIS_TIMEOUT_MS,
+    timeout: Math.max(stallTimeout, DIAGNOSIS_TIMEOUT_MS),
     signal,
+    onWait: noteLongWait,
   })
 }
 

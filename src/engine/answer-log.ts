@@ -41,6 +41,11 @@ export class AnswerLog {
     return this.#hasContact
   }
 
+  /** For a drill, which knows its cluster's address and login to be right. */
+  assumeContact(): void {
+    this.#hasContact = true
+  }
+
   noteSurvey(survey: Survey): void {
     this.#hasContact ||= hasAnyAnswer(survey)
     const sources = listAnswerSources(survey)

@@ -351,6 +351,8 @@ const runLocked = async (
     parts,
     isRepair ? omitWaitingRebuild(earlier ?? []) : earlier,
   )
+  // A drill has reached the cluster before it broke it.
+  if (deps.faultAt !== undefined) context.answers.assumeContact()
   deps.sharing?.begin(folder, lock.targets ?? [target], (text) => journal.tryRecord({ type: 'note', text }))
   // At a terminal, each question comes with the list of the remaining changes. A run without a terminal needs that list
   // only if it stops at a loss that no flag approves. kdr then names the later losses too, so that the operator can add

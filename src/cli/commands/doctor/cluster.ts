@@ -71,14 +71,18 @@ const checkNodeWorkloads = (nodes: readonly ClusterNode[]): DoctorFinding => {
   )
 }
 
-const checkOperators = (nodes: readonly ClusterNode[]): readonly DoctorFinding[] =>
-  [...new Set(nodes.flatMap((node) => findRestartingOperator(node) ?? []))].map((name) => {
+/** Reports the operators for whose nodes kdr can only print commands. It recovers the nodes that have `operator` itself. */
+const checkOperators = (all: readonly ClusterNode[]): readonly DoctorFinding[] => {
+  const supported = all.flatMap(({ operator }) => operator?.name ?? [])
+  const nodes = all.filter((node) => !supported.includes(findRestartingOperator(node) ?? ''))
+  return [...new Set(nodes.flatMap((node) => findRestartingOperator(node) ?? []))].map((name) => {
     const nodeNames = nodes.filter((node) => findRestartingOperator(node) === name).map((node) => node.name)
     const detail =
       `${name} restarts ${joinTruncated(nodeNames)} itself: ` +
       `kdr diagnoses these nodes and prints the commands that make ${name} restart them`
     return defineDoctorCheck('operator', 'Operator', 'optional').fail(detail)
   })
+}
 
 const checkRolesKnown = (survey: Survey): readonly DoctorFinding[] => {
   const roles = findUnknownRoles(survey)

@@ -22,7 +22,7 @@ import {
 const results = (findings: ReturnType<typeof checkServicesVisible>) =>
   findings.map(({ id, result, required }) => [id, result, required])
 
-it('kdr doctor reports an operator such as Strimzi that restarts the nodes, but only as an optional check', () => {
+it('kdr doctor reports an operator that restarts the nodes as an optional check, unless kdr works with it', () => {
   const strimzi = { name: 'Strimzi', reconciles: 'restart', instead: '', pause: null } as const
   const workload = unknown('StrimziPodSet my-kafka recreates it, which kdr does not read', 'test')
   const managed = ['kafka1', 'kafka2', 'kafka3'].reduce(
@@ -34,6 +34,13 @@ it('kdr doctor reports an operator such as Strimzi that restarts the nodes, but 
     ['operator', 'FAIL', false],
   ])
   expect(checkPlatformVisible(managed)[1]?.detail).toMatch(/^Strimzi restarts kafka1, kafka2, kafka3/)
+  const operator = {
+    ...{ name: 'Strimzi', resource: 'Kafka my', pause: null, isRunning: asKnown(true), heldDown: null },
+    commands: { pause: '', unpause: '', restart: '' },
+  }
+  expect(results(checkPlatformVisible(changeNode(managed, 'kafka1', { operator })))).toEqual([
+    ['platform', 'PASS', true],
+  ])
   expect(results(checkPlatformVisible(changeNode(makeHealthySurvey(), 'kafka1', { workload })))).toEqual([
     ['platform', 'UNKNOWN', true],
   ])

@@ -178,7 +178,7 @@ describe("the test replacements for Strimzi's Topic and User Operators, while th
     await lab.runLab('down')
     await lab.runLab('up')
     await lab.pause()
-    admin = lab.connect(lab.readCertificate('kdr'))
+    admin = lab.connect(lab.readCertificate('admin'))
   })
   afterAll(async () => {
     await admin?.close()
@@ -222,10 +222,12 @@ describe("the test replacements for Strimzi's Topic and User Operators, while th
     await admin.alterQuotas([quota], newDeadline())
     await sleep(1000)
     const listUsers = async () => [
-      [...new Set(valueOr(await admin.acls(newDeadline()), []).map(({ principal }) => principal))],
+      [...new Set(valueOr(await admin.acls(newDeadline()), []).map(({ principal }) => principal))].sort(),
       valueOr(await admin.quotas(newDeadline()), []).map(({ entity }) => entity[0]?.name),
     ]
-    await expect.poll(listUsers, { timeout: 60_000, interval: 500 }).toEqual([['User:CN=app'], ['CN=app']])
+    await expect
+      .poll(listUsers, { timeout: 60_000, interval: 500 })
+      .toEqual([['User:CN=app', 'User:CN=kdr'], ['CN=app']])
   })
 
   it('leaves the entity operator scaled to 0 until the pause ends (T5)', async () => {

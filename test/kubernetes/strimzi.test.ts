@@ -19,10 +19,12 @@ it('diagnoses and backs up a healthy cluster with the login of a KafkaUser', asy
   expect(await setting.listMissing()).toEqual([])
 })
 
-it('shows the Strimzi version in kdr doctor', async () => {
+it('shows the Strimzi version in kdr doctor, and no missing operator or ACL', async () => {
   const { out } = await setting.sandbox.kdr(['doctor', ...setting.flags, '--output', 'json'])
   const version = { id: 'operator-version', result: 'PASS', detail: 'Strimzi 0.49.1' }
   expect(JSON.parse(out).findings).toContainEqual(expect.objectContaining(version))
+  const failed = JSON.parse(out).findings.filter(({ result }: { result: string }) => result === 'FAIL')
+  expect(JSON.stringify(failed)).not.toMatch(/"id":"operator"|kafka-acls/)
 })
 
 it('diagnoses a Strimzi controller that has no pod, and starts it on its old volume', async () => {

@@ -113,7 +113,7 @@ const openDisasterLab = async (lab: StrimziLab) => {
     const client = lab.connect(login)
     return work(client).finally(client.close)
   }
-  const asAdmin = <T>(work: (client: StrimziLabClient) => Promise<T>) => withClient(work, lab.readCertificate('kdr'))
+  const asAdmin = <T>(work: (client: StrimziLabClient) => Promise<T>) => withClient(work, lab.readCertificate('admin'))
   const append = async (client: StrimziLabClient, at: (typeof PARTITIONS)[number], count: number) => {
     const values = Array.from({ length: count }, () => `${at.topic} ${crypto.randomUUID()}`)
     const records = values.map((value) => ({ key: null, value: Buffer.from(value) }))

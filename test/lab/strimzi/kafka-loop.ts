@@ -46,7 +46,10 @@ import {
 const OPERATION_TIMEOUT_MS = Number(process.env['STRIMZI_OPERATION_TIMEOUT_MS'])
 const HANDSHAKE_TIMEOUT_MS = 5000
 
-type NodePod = LabObject<unknown, { readonly podIP?: string }>
+type NodePod = LabObject<
+  unknown,
+  { readonly podIP?: string; readonly containerStatuses?: readonly { readonly restartCount: number }[] }
+>
 type NodeClaim = LabObject<{ resources: { requests: { storage: string } } }, { readonly phase?: string }>
 
 const waitFor = async (what: string, isDone: () => Promise<boolean>): Promise<void> => {
@@ -204,6 +207,16 @@ const isOutdated = async (cluster: ClusterModel, node: PoolNode): Promise<boolea
   return revision !== undefined && revision !== getRevision(wanted)
 }
 
+/** A crash-looping pod is replaced without a wait for its health, but only once a reconciliation has a new one. */
+const rollIfOutdated = async (cluster: ClusterModel, node: PoolNode): Promise<void> => {
+  const pod = await readObject<NodePod>('Pod', node.name)
+  const isCrashing =
+    pod !== null && !isReadyPod(pod) && pod.status?.containerStatuses?.some(({ restartCount }) => restartCount > 0)
+  if (isCrashing && (await isOutdated(cluster, node))) await deleteObject('Pod', node.name)
+  await waitForHealth(node)
+  if (await isOutdated(cluster, node)) await rollNode(node)
+}
+
 /** The pods of the cluster get the stand-in's scripts and program from this copy. */
 const copyProgram = (cluster: ClusterModel): Promise<void> => {
   const files = readdirSync(PROGRAM_FOLDER).filter((file) => !file.startsWith('.'))
@@ -242,10 +255,7 @@ const reconcileCluster = async (cluster: ClusterModel, pools: readonly DeclaredP
   for (const object of buildSharedObjects(cluster)) await ensureObject(object)
   for (const node of cluster.nodes) await ensureObject(buildNodeConfigMap(cluster, node))
   for (const pool of pools) await ensureObject(buildPodSet(cluster, pool))
-  for (const node of cluster.nodes) {
-    await waitForHealth(node)
-    if (await isOutdated(cluster, node)) await rollNode(node)
-  }
+  for (const node of cluster.nodes) await rollIfOutdated(cluster, node)
   await ensureEntityOperator(cluster)
   return {
     kafkaNodePools: pools.map(({ metadata }) => ({ name: metadata.name })),

@@ -175,7 +175,20 @@ const POOLS = {
   '3+1': { broker: [3, 'broker'], controller: [1, 'controller'] },
 }
 
-/** `kdr` may do everything. `app` reads and writes the topics `orders` and `short`. */
+const allow = (type, name, operations, patternType = 'literal') => ({
+  resource: { type, ...(name && { name, patternType }) },
+  operations: operations.split(' '),
+})
+
+/** The manual's permissions to diagnose, recover, back up and restore. */
+const KDR_ACLS = [
+  allow('cluster', null, 'Describe DescribeConfigs Alter AlterConfigs ClusterAction'),
+  allow('topic', '*', 'Describe DescribeConfigs AlterConfigs Read Create Write Delete'),
+  allow('group', '*', 'Describe DescribeConfigs AlterConfigs Read'),
+  allow('transactionalId', '*', 'Describe'),
+]
+
+/** Only `admin` is a super user. `app` reads and writes the topics `orders` and `short`. */
 const buildResources = () => {
   const declare = (kind, name, spec) => ({
     apiVersion: 'kafka.strimzi.io/v1',
@@ -192,7 +205,7 @@ const buildResources = () => {
   )
   const kafka = {
     listeners: [{ name: 'tls', port: 9093, type: 'internal', tls: true, authentication: { type: 'tls' } }],
-    authorization: { type: 'simple', superUsers: ['CN=kdr'] },
+    authorization: { type: 'simple', superUsers: ['CN=admin'] },
     // Only root can read the jars of the lab's image.
     template: {
       pod: { terminationGracePeriodSeconds: flags['no-kafka'] ? 1 : 15, securityContext: { runAsUser: 0, fsGroup: 0 } },
@@ -224,7 +237,8 @@ const buildResources = () => {
     declare('Kafka', flags.name, { kafka, entityOperator: { topicOperator: interval, userOperator: interval } }),
     declare('KafkaTopic', 'orders', { partitions: 3, replicas, config: { 'retention.ms': 604_800_000 } }),
     declare('KafkaTopic', 'short', { partitions: 1, replicas, config: { 'retention.ms': 900_000 } }),
-    declare('KafkaUser', 'kdr', { authentication: { type: 'tls' } }),
+    declare('KafkaUser', 'admin', { authentication: { type: 'tls' } }),
+    declare('KafkaUser', 'kdr', { authentication: { type: 'tls' }, authorization: { type: 'simple', acls: KDR_ACLS } }),
     declare('KafkaUser', 'app', {
       authentication: { type: 'tls' },
       authorization: { type: 'simple', acls },

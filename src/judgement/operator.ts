@@ -3,17 +3,20 @@
 
 import { compact } from '../collections.ts'
 import type { Guard } from '../engine/step.ts'
+import type { Message } from '../model/advice.ts'
 import type { SurveyWith } from '../model/facts.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD } from '../model/guards.ts'
 import { isKnownAs, isKnownFalse, valueOrSafeChoice } from '../model/known.ts'
 import { type ClusterNode, listLostClaims, type NodeOperator } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { formatDuration } from '../units.ts'
+import { classifyFailure } from './brokers/classify-failure.ts'
 import { joinTruncated, joinTruncatedNames } from './findings.ts'
 import { defineGuard } from './guards/define.ts'
 import { checkNodesStartingTogether, hasQuorumGuard } from './guards/start-stop.ts'
 import { isSilentController } from './quorum/status.ts'
-import { isWaitingFor } from './survey-views.ts'
+import { adviseOnUnappliedChange, keepsFailing } from './starts/unapplied-change.ts'
+import { isWaitingFor, listBrokersOnNodes } from './survey-views.ts'
 
 const listOperatedNodes = ({ members }: SurveyWith<'members'>): readonly ClusterNode[] =>
   members.value.filter(({ operator }) => operator !== undefined)
@@ -76,23 +79,45 @@ const describeNodeProblem = (now: Survey, node: ClusterNode): string | null => {
   return null
 }
 
+/** Advises the restart of the operator if a change has not reached a failing pod. Otherwise returns null. */
+export const adviseOnUnappliedChanges = (now: SurveyWith<'members'>): Message | null =>
+  compact(listOperatedNodes(now).map(adviseOnUnappliedChange))[0] ?? null
+
+/** Whether the node is being restarted, as in a rolling update, and nothing shows that it will not come back. */
+const isRestarting = (now: Survey, node: ClusterNode): boolean =>
+  isWaitingFor(node, 'Terminating') ||
+  (!keepsFailing(node) &&
+    listBrokersOnNodes(now, [node.name]).some((id) => classifyFailure(now, id).restart === 'wait'))
+
+/** Says whether the reconciliation gets on. `downNodes` are the nodes of brokers that are not up. */
+const describeReconciliation = (
+  now: SurveyWith<'members'>,
+  { name, pause, isRunning }: NodeOperator,
+  downNodes: readonly ClusterNode[],
+): string | null => {
+  const nodes = listOperatedNodes(now)
+  const blocking = downNodes.filter((node) => !isRestarting(now, node))
+  const outdated = nodes.filter(({ operator }) => operator?.awaitsRestart)
+  const mayProceed = pause === null && !isKnownFalse(isRunning) && blocking.length === 0 && !nodes.some(keepsFailing)
+  if (mayProceed && outdated.length > 0)
+    return `${name} is rolling out a change, and has yet to restart ${joinTruncatedNames(outdated)}`
+
+  const problem = findOperatorProblem(now, 'pods') ?? findOperatorProblem(now, 'pause')
+  if (problem !== null || pause !== null || blocking.length === 0) return problem
+  return `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(blocking)}, and then applies no annotation or change`
+}
+
 /**
  * Returns what a diagnosis adds about the operator and its nodes. `downNodes` are the nodes of brokers that are not up.
  */
-export const describeOperator = (now: SurveyWith<'members'>, downNodes: readonly ClusterNode[]): readonly string[] => {
+export const describeOperator = (now: SurveyWith<'members'>, downNodes: readonly ClusterNode[]): readonly Message[] => {
   const operator = findOperator(now)
   if (operator === null) return []
-  const { name, pause } = operator
-  const problem = findOperatorProblem(now, 'pods') ?? findOperatorProblem(now, 'pause')
-
   return compact([
     ...listOperatedNodes(now).map((node) => describeNodeProblem(now, node)),
-    pause !== null && describePause(operator),
-    problem,
-    problem === null &&
-      pause === null &&
-      downNodes.length > 0 &&
-      `the reconciliation of ${name} gets stuck on ${joinTruncatedNames(downNodes)}, and then applies no annotation or change`,
+    operator.pause !== null && describePause(operator),
+    describeReconciliation(now, operator, downNodes),
+    adviseOnUnappliedChanges(now),
   ])
 }
 

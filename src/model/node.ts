@@ -213,6 +213,10 @@ export interface NodeOperator {
    * is null if the node is not held down.
    */
   readonly heldDown: 'alone' | 'together' | null
+  /** A resource with a change that the operator has not applied to this node's pod, such as `KafkaNodePool brokers`. */
+  readonly unappliedChange?: string
+  /** The operator has a new definition of this node's pod, and has yet to restart the node. */
+  readonly awaitsRestart?: true
   readonly commands: Readonly<Record<'pause' | 'unpause' | 'restart', string>>
 }
 

@@ -13,6 +13,7 @@ import { errorMessage, hasCode, onCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { recordLossOnNodesGuard } from '../judgement/guards/replicas.ts'
 import {
+  adviseOnUnappliedChanges,
   describePause,
   findOperator,
   findOperatorProblem,
@@ -203,7 +204,8 @@ const holdMissingPods = (disks: ReplicaDisks): Step =>
 
 /**
  * Builds the step that restarts the operator if it is down or stuck. It counts as stuck if within 30 s it has not done
- * what `need` names: confirm the pause, or create the missing pods.
+ * what `need` names: confirm the pause, or create the missing pods. If it only holds back a change, the step prints the
+ * command.
  */
 const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
   /** kdr waits for the operator only once, although the engine calls `resolve` again after the approval. */
@@ -227,6 +229,8 @@ const restartOperator = (need: OperatorNeed, disks: ReplicaDisks): Step => {
       if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
       hasWaited = true
       const [operator, problem] = [findOperator(now), findOperatorProblem(now, need)]
+      const change = problem === null ? adviseOnUnappliedChanges(now) : null
+      if (change !== null) return { nothing: change, warning: 'followed-up' }
       if (operator === null || problem === null)
         return nothingUnless(findUnreadOperator(now), 'the operator is not seen to be stuck')
 

@@ -21,6 +21,8 @@ export interface SimOperator {
   readonly held: Map<string, 'alone' | 'together'>
   /** Nodes whose volume claim is Lost. */
   readonly lost: Set<string>
+  /** Changes what kdr sees of a node. */
+  amend: (node: ClusterNode) => ClusterNode
   /** What kdr has asked of it, in order. */
   readonly calls: string[]
 }
@@ -87,7 +89,7 @@ const attach = (simulation: Simulation, operator: SimOperator): OperatedSimulati
   const { ports, write, clock, state } = simulation
   const { replaceVolumes, ...writer } = createWriter(simulation, operator)
   const members: typeof ports.platform.members = async (signal) =>
-    (await ports.platform.members(signal)).map((node) => describeNode(operator, node))
+    (await ports.platform.members(signal)).map((node) => operator.amend(describeNode(operator, node)))
   const start: typeof write.platform.start = async ({ name }, signal) => {
     await clock.sleep(20)
     if (operator.held.get(name) === 'together') await writer.unpause(name, signal)
@@ -111,7 +113,7 @@ export const openOperatedSimulation = (
   const topics = [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }]
   const simulation = openSimulation({ mode: 'kraft', topics, ...options })
   const cluster = simulation.state
-  const defaults = { pause: null, runs: true, isStuck: false, isVisible: true }
+  const defaults = { pause: null, runs: true, isStuck: false, isVisible: true, amend: (node: ClusterNode) => node }
   const operator: SimOperator = { ...defaults, held: new Map(), lost: new Set(), calls: [], ...given }
   const reconcile = (): void => {
     cluster.time.after(seconds(1), reconcile)

@@ -6,10 +6,14 @@ import type { Approver } from '../../../src/engine/interaction.ts'
 import { findMarkedChanges } from '../../../src/engine/left-changes/check.ts'
 import { describeLeftChanges } from '../../../src/engine/left-changes/describe.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
+import { spellCommands } from '../../../src/model/advice.ts'
+import { known } from '../../../src/model/known.ts'
+import type { ClusterNode, NodeOperator } from '../../../src/model/node.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../../helpers/runbooks.ts'
+import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations } from '../harness.ts'
 import {
   type OperatedSimulation,
@@ -59,6 +63,63 @@ it('restarts a hung broker without pausing the Kubernetes operator, although its
   expect((await diagnose(simulation)).because).toContain('the reconciliation of Sim gets stuck on kafka')
   expect(await recover(simulation, { approver: grant('restart', 'change', 'stop') })).toMatchObject({ exit: 'ok' })
   expect(simulation.operator.calls).toEqual([])
+})
+
+const withOperatorFacts = (node: ClusterNode, facts: Partial<NodeOperator>): ClusterNode => ({
+  ...node,
+  ...(node.operator && { operator: { ...node.operator, ...facts } }),
+})
+
+it('calls a rolling update stuck only once its broker keeps crashing', async () => {
+  let restarts = 0
+  const amend = (node: ClusterNode): ClusterNode =>
+    node.name === 'kafka1'
+      ? { ...node, restarts: known(restarts, 'sim'), isUnready: true }
+      : withOperatorFacts(node, node.name === 'kafka2' ? { awaitsRestart: true } : {})
+  const simulation = openOperatedSimulation({ amend }, { faults: { slowStart: { by: minutes(1), probability: 1 } } })
+  await simulation.faults.inject('stop-broker', { broker: 1 }, NO_ABORT)
+  await simulation.clock.sleep(seconds(15))
+  const rolling = spellCommands((await diagnose(simulation)).because)
+  expect(rolling).toMatch(/broker 1.*Sim is rolling out a change, and has yet to restart kafka2$/)
+  expect(rolling).not.toContain('stuck')
+
+  restarts = 2
+  expect(spellCommands((await diagnose(simulation)).because)).toMatch(/gets stuck on kafka1, and .* change$/)
+})
+
+describe('a corrected setting that has not reached a crashing pod', () => {
+  const ADVICE = /KafkaNodePool main has not reached kafka2\. If that change repairs it, .*: restart the operator/
+
+  const crash = async (facts: Partial<NodeOperator>) => {
+    const amend = (node: ClusterNode): ClusterNode => ({
+      ...withOperatorFacts(node, facts),
+      ...(node.name === 'kafka2' && { restarts: known(3, 'sim'), isUnready: true }),
+      ...(node.waiting.known && node.waiting.value && { waiting: known({ reason: 'Restarting', message: '' }, 'sim') }),
+    })
+    const simulation = openOperatedSimulation({ amend })
+    getDisasters(simulation).ail('kafka2', 'bad-configuration')
+    await simulation.clock.sleep(seconds(15))
+    return simulation
+  }
+
+  it('gets the restart of the operator in the diagnosis and during the wait, but kdr does not make it', async () => {
+    const simulation = await crash({ unappliedChange: 'KafkaNodePool main' })
+    expect(spellCommands((await diagnose(simulation)).because)).toMatch(ADVICE)
+
+    simulation.state.time.after(minutes(1), () => getDisasters(simulation).mend('kafka2'))
+    const { deps, events } = composeRun(simulation, { pace: PACE })
+    expect(await executeRun(deps)).toMatchObject({ exit: 'ok' })
+    for (const type of ['step.nothing', 'step.progress'])
+      expect(JSON.stringify(events.filter((event) => event.type === type))).toMatch(ADVICE)
+    expect(simulation.operator.calls).toEqual([])
+  })
+
+  it.each([
+    ['no change is waiting', {}],
+    ['the operator is paused', { unappliedChange: 'KafkaNodePool main', pause: BY_HAND }],
+  ])('is not claimed if %s', async (_, facts) => {
+    expect(spellCommands((await diagnose(await crash(facts))).because)).not.toContain('has not reached')
+  })
 })
 
 describe('a lost volume of a pod that a Kubernetes operator manages', () => {

@@ -20,6 +20,7 @@ import { findLocalDisks } from '../disks/local-disks.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import type { KubeconfigChoice } from '../kubeconfig-files.ts'
 import { createKubectlFormatter, createKubectlScope } from '../kubectl-commands.ts'
+import { describePendingChanges } from '../strimzi/changes.ts'
 import { describeNodeOperator, type NamespacedKubectl } from '../strimzi/cluster-operator.ts'
 import { probeHang, writesMetadataWhenIdle } from '../strimzi/hang-probe.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
@@ -326,7 +327,8 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
     isProbed ? probeHang(client, entry, signal) : null,
   ])
   const operator = entry.strimzi && snapshot.strimzi && describeNodeOperator(entry.strimzi, snapshot.strimzi, kubectl)
-  const node = { ...plainNode, ...(operator && { operator }) }
+  const changes = entry.strimzi && describePendingChanges(entry.strimzi, entry.pod)
+  const node = { ...plainNode, ...(operator && { operator: { ...operator, ...changes } }) }
 
   if (!node.state.known) return node
   if (hangSigns?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }

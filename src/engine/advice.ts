@@ -7,6 +7,7 @@
 //    timeout or missing information, and never twice for the same failure.
 // 4. Finally, `concludeAdvice` keeps a refused command from advising itself, and adds the flags of a missing approval.
 //
+// If the run has failed to start a broker that is still down, the advice names it (`adviseOnFailedStarts`).
 // If a node fails during a restore, the restore advises its recovery, and that recovery advises the resume.
 
 import { compact, unique } from '../collections.ts'
@@ -43,13 +44,13 @@ const afterRepair = (hint: Message): Message => advise`repair the cause above, t
 
 /**
  * Returns the advice to resume the run, or null if a resume makes no sense after this exit. `past` is the state that
- * the journal had when this process began.
+ * the journal had when this process began. `cure` is what a person has to do first.
  */
-const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun): Message | null => {
+const adviseResume = ({ past, failure }: RunContext, { exit }: JudgedRun, cure = failure?.repair): Message | null => {
   if (exit !== 'stopped' && exit !== 'failed' && exit !== 'unknown') return null
   const resume = kdr('runs', 'resume', past.run)
   if (failure === null) return resume
-  const repair = failure.repair && advise`${asNext(failure.repair)}. To continue: ${resume}`
+  const repair = cure ? advise`${asNext(cure)}. To continue: ${resume}` : null
   if (past.lastFailure?.key === failure.key && past.lastFailure.kind === failure.kind)
     return advise`this run has ended like this before: ${repair ?? advise`repair the cause above by hand, then ${resume}`}`
   if (repair !== null) return repair
@@ -66,6 +67,7 @@ const askDiagnosis = ({ scenario, options, diagnose }: AdviceDeps, now: Survey) 
     command: recovery === null ? null : formatKdrCommand(nameNextCommand(next, now)),
     isThisRun: recovery !== null && scenario.isOwnRecovery?.(recovery, options) === true,
     byHand: recovery === null && verdict !== 'unknown' ? manualRepair : null,
+    isQuorumFirst: verdict === 'zookeeper',
   }
 }
 
@@ -126,11 +128,35 @@ const adviseWaitingRestore = ({ deps, surveyMemory: { last } }: RunContext, end:
   return restore === null || needsServerRepair(deps.diagnose(last)) ? null : kdr('runs', 'resume', restore)
 }
 
+/**
+ * Returns the advice if a broker that this run has failed to start is still down. Otherwise returns null. The step that
+ * has ended the run may be about another broker, and may only have run into the absence of this one.
+ */
+const adviseOnFailedStarts = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
+  const { deps, world, failure, failedStarts } = context
+  const { adviseOnFailedNodes } = deps.scenario
+  if (failure === null || failedStarts.size === 0 || !adviseOnFailedNodes || !canAskDiagnosis(deps)) return null
+  // Guards know nothing of this run. Other steps with a repair of their own check for missing brokers, or have an error.
+  const hasOwnRepair = namesRepair(end.hint) && getReferral(end.hint) !== 'doctor'
+  if (hasOwnRepair && failure.kind !== 'refused') return null
+  const now = await world.survey(DIAGNOSIS_ASPECTS).catch(() => null)
+  const cures = now && adviseOnFailedNodes(now, [...failedStarts.keys()])
+  if (now === null || cures === null) return null
+
+  const { command, isThisRun, byHand, isQuorumFirst } = askDiagnosis(deps, now)
+  if (command !== null && (failure.isSecondFailure || !isThisRun))
+    return advise`first run ${asNext(command)}. Then, ${cures}`
+  // The diagnosis of the brokers names those that are down.
+  if (byHand !== null) return isQuorumFirst ? advise`${asNext(byHand)}. Then, ${cures}` : byHand
+  return adviseResume(context, end, cures)
+}
+
 /** Returns the hint for a run that has ended, or null if there is nothing to advise. */
 export const adviseAfterRun = async (context: RunContext, end: JudgedRun): Promise<Message | null> => {
   const { deps, world, failure, surveyMemory } = context
   const aboutRestore = (await adviseRepairBeforeResume(context, end)) ?? adviseWaitingRestore(context, end)
-  if (aboutRestore !== null) return aboutRestore
+  const aboutNodes = aboutRestore ?? (await adviseOnFailedStarts(context, end))
+  if (aboutNodes !== null) return aboutNodes
 
   // A second failure is one that this run is not about, such as another broker that dies during the recovery.
   const isSecondFailure = failure?.isSecondFailure === true

@@ -318,7 +318,7 @@ export class RunContext {
   readonly findings: Map<string, StepFindings>
   /** What the steps without a target leave to a person, by step key. A resume asks these steps again. */
   readonly undoneWork = new Map<string, readonly FollowUp[]>()
-  /** Why the nodes that this run has started are not back, by the target of their wait. */
+  /** Why the nodes that this run has started are not back, by the name of the node. */
   readonly failedStarts = new Map<string, string>()
   /** The values of the decisions so far, by step key. */
   readonly decided = new Map<string, unknown>()
@@ -466,6 +466,7 @@ export class RunContext {
     this.world = {
       ...readOnlyWorld,
       folder: folder.path,
+      findRunToResume: () => (this.changed ? folder.id : null),
       listCutOffSets: () => listCutOffSets(thisRun.lines),
       incident: openIncidentLog(journal, this.losses, thisRun, earlier),
       survey: async (aspects) => {

@@ -52,6 +52,7 @@ import {
 } from './step.ts'
 import {
   callWithJournalledTarget,
+  findJournalledDecision,
   findSettledStep,
   restoreDecision,
   retakeUnusableDecisions,
@@ -285,17 +286,19 @@ const registerUndo = (context: RunContext, { undo }: WriteStep<unknown>): void =
 
 /**
  * Makes the first attempt at a step in this process, according to what the journal says about it. A journalled decision
- * is restored, and an open intent is checked. A finished change is repeated only in two cases: it is a probe (a test
- * that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is gone.
+ * is restored, and taken again if it is provisional. An open intent is checked. A finished change is repeated only in two
+ * cases: it is a probe (a test that writes only to kdr's own topics), or it has `recheckOnResume` and its effect is gone.
  */
 const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
-  const settled = findSettledStep(context, step, key)
   if (!isWriteStep(step)) {
-    if (settled === undefined || step.onDecided === undefined || !(await restoreDecision(context, step, key, settled)))
-      await attemptStep(context, step, key)
-    return
+    const decision = step.onDecided && findJournalledDecision(context, step, key)
+    const isRestored = decision !== undefined && (await restoreDecision(context, step, key, decision))
+    if (isRestored && !step.isProvisional?.(context.decided.get(key))) return
+    context.restoredDecisions.delete(key)
+    return attemptStep(context, step, key)
   }
 
+  const settled = findSettledStep(context, step, key)
   if (settled !== undefined || context.open.has(key)) registerUndo(context, step)
   // Give the step back its receipt from an earlier process, unless it may have to run again.
   if (step.receipt !== undefined && step.effect !== 'probe' && step.recheckOnResume === undefined)

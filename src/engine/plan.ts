@@ -17,7 +17,7 @@ import type { ChangePlan, PlannedChange } from './interaction.ts'
 import { withoutStepNumber, withStepNumber } from './outline.ts'
 import { type RehearsalState, rehearse, toPlanEvent } from './rehearsal.ts'
 import { isHarmlessEffect, isWriteStep, type Step } from './step.ts'
-import { findSettledStep } from './step-migration.ts'
+import { findJournalledDecision, findSettledStep } from './step-migration.ts'
 import { ItemPostponed, type StepInterpreter } from './walk.ts'
 
 /** The time limit of one rehearsal. Planning must not hold up the recovery. */
@@ -29,13 +29,12 @@ const repeatDecision = (context: RunContext, step: Step, key: string): boolean =
     step.onDecided?.(context.decided.get(key), context.restoredDecisions.has(key))
     return true
   }
-  const settled = findSettledStep(context, step, key)
+  const settled = findJournalledDecision(context, step, key)
   if (settled === undefined) return context.passed.has(key)
-  step.onDecided?.(
-    step.migrate !== undefined && isPlainObject(settled.target) ? step.migrate(settled.target) : settled.target,
-    true,
-  )
-  return true
+  const value =
+    step.migrate !== undefined && isPlainObject(settled.target) ? step.migrate(settled.target) : settled.target
+  step.onDecided?.(value, true)
+  return !step.isProvisional?.(value)
 }
 
 /** Tells whether the rehearsal can skip this step, because the run will not come to it or will find it done. */

@@ -245,7 +245,13 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       if (previous?.effect === 'probe') invalidateProofs(draft)
       // A failed act stays an open intent: only the live system can show whether it happened.
       if (previous?.status === 'intent') return
-      draft.steps.set(line.key, { ...previous, status: 'failed', target: null, effect: 'read' })
+      // A decision that could not be taken again keeps its earlier value.
+      draft.steps.set(line.key, {
+        ...previous,
+        status: 'failed',
+        target: previous?.effect === 'read' ? previous.target : null,
+        effect: 'read',
+      })
       draft.proved.clear()
       return
     case 'rto.used':

@@ -21,6 +21,13 @@ export const findSettledStep = (context: RunContext, step: Step, key: string): P
   return past?.status === 'settled' && past.effect === step.effect && !context.stale.has(key) ? past : undefined
 }
 
+/** Returns the journalled decision of this step. A provisional one also counts if taking it again has failed since. */
+export const findJournalledDecision = (context: RunContext, step: Step, key: string): PastStep | undefined => {
+  const past = context.past.steps.get(key)
+  const hasFailedSince = past?.status === 'failed' && past.target !== null && !context.stale.has(key)
+  return step.isProvisional !== undefined && hasFailedSince ? past : findSettledStep(context, step, key)
+}
+
 /**
  * Hands a journalled decision to the steps that read it. Returns false if this version of kdr cannot read the value.
  */
@@ -66,6 +73,7 @@ const discardDecision = (context: RunContext, step: Step, key: string): void => 
  */
 const isDecidedAfterChange = (
   { past: { changedAt, gapAt }, stale, changed }: RunContext,
+  step: Step,
   key: string,
   past: PastStep | null,
 ): boolean => {
@@ -76,9 +84,10 @@ const isDecidedAfterChange = (
 
   const { first, last } = past.settledAt
   // These are numbers of journal lines. The decision is late if it came after the take-over, and before any change of
-  // this kdr. It is also late if it was taken once before the first change, and again after it.
+  // this kdr. It is also late if it was taken once before the first change, and again after it, unless it is a plan that
+  // a resume is meant to make again.
   if (gapAt !== null && gapAt < last && (changedAt === null || last < changedAt)) return true
-  return changedAt !== null && first < changedAt && changedAt < last
+  return step.isProvisional === undefined && changedAt !== null && first < changedAt && changedAt < last
 }
 
 /** Hands a decision to the steps that read it. `past` is its journal entry, or null if it was taken just now. */
@@ -92,7 +101,9 @@ export const publishDecision = (
   if (step.onDecided === undefined) return
   context.decided.set(key, value)
   step.onDecided(
-    isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value,
+    isDecidedAfterChange(context, step, key, past)
+      ? trackReads(value, () => context.lateDecisionsRead.add(key))
+      : value,
     past !== null,
   )
 }

@@ -244,6 +244,14 @@ export const classifyResult = (step: Step, target: unknown, { detail, brief, rou
     brief: brief ?? (step.brief === true ? detail : step.brief?.(target)),
   })
 
+/** Remembers whether the awaited node has come back. A wait that ends with a warning has gone on without it. */
+const noteStartResult = ({ failedStarts }: RunContext, node: string | undefined, result: StepWaitResult): void => {
+  if (node === undefined) return
+  if (result.result !== 'done') failedStarts.set(node, result.why)
+  else if (result.warning) failedStarts.set(node, result.detail)
+  else failedStarts.delete(node)
+}
+
 /**
  * Waits until the step has worked, and journals its result. `since` is the time when the step began, from which its
  * duration is measured.
@@ -278,6 +286,7 @@ export const settleStep = async (
   })
 
   if (result.result === 'second-failure') throw new SecondFailure(result.why)
+  noteStartResult(context, step.awaitsNode?.(target), result)
   if (result.result === 'failed' && result.repair !== undefined)
     throw new RepairNeeded(`${step.title}: ${result.why}`, result.repair)
   if (result.result !== 'done') throw new StepFailure(result.result, `${step.title}: ${result.why}`)
@@ -296,8 +305,6 @@ export const settleStep = async (
     followUps: warned.length === 0 ? followUps : [...(followUps ?? []), ...warned],
   })
   context.findings.set(key, findings)
-  if (step.waitsFor === 'rejoin' && result.warning) context.failedStarts.set(JSON.stringify(target), result.detail)
-  else if (step.waitsFor === 'rejoin') context.failedStarts.delete(JSON.stringify(target))
 
   const opened = step.opens?.(target)
   const at = formatInstant(clock.now())

@@ -112,6 +112,8 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
    * would have been done.
    */
   readonly hasSettled: (key: string) => boolean
+  /** Returns the id of this run once it may have changed the cluster, and null before. Omitted in a dry run. */
+  readonly findRunToResume?: () => string | null
   /** Omitted in a dry run. */
   readonly listCutOffSets?: () => readonly CutOffSet[]
   /** Lists the topics and groups that this run has opened to clients, also before a resume. */

@@ -8,6 +8,7 @@ import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { type Outline, type Runbook, type RunbookPart, UndecidedError } from '../engine/step.ts'
 import type { ScenarioDiagnosis } from '../judgement/diagnosis/table.ts'
 import type { HealthThresholds } from '../judgement/findings.ts'
+import { adviseOnFailedNodes } from '../judgement/starts/cures.ts'
 import type { StoreComparer } from '../judgement/store-evidence.ts'
 import type { StopEvidence } from '../model/broker-stop.ts'
 import { unknown } from '../model/known.ts'
@@ -262,6 +263,7 @@ export const loadRunbook = async (
     ...(subject && { topics: ({ data }) => (subject === 'topic' && data !== undefined ? [data.name] : []) }),
     // Only a repair of existing nodes takes broker ids from the operator, and warns of groups that a loss affects.
     ...(!subject && !rebuilds && { amendSurvey: assignNamedBrokers, warnOfLoss: warnOfAffectedGroups }),
+    ...(!subject && !rebuilds && { adviseOnFailedNodes }),
     ...(!subject && { isOwnRecovery: isRecoveryOf(scenario), restoresData: rebuilds === true, joinsIncident: true }),
     ...(rebuilds && { outageWatch: { after: DEPLOYING_TASKS, find: findRestoreOutage } }),
     ...(subject === 'topic' && { outageWatch: { find: findRestoreOutage } }),

@@ -237,6 +237,7 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
     ...(whyHidden === null ? findPartitionFolder(cluster, node) : {}),
     usableBytes: known(node.startupFault?.kind === 'disk-full' ? 0 : SIM_DISK_BYTES.usable, SIM_PLATFORM_SOURCE),
     totalBytes: known(SIM_DISK_BYTES.total, SIM_PLATFORM_SOURCE),
+    ...(node.startupFault?.kind === 'read-only-mount' && { readOnly: true }),
     clusterId: toKnown(hasClusterId(node) ? cluster.clusterId : null, `${path}/meta.properties`),
     backing: cluster.options.restartPolicy === 'always' ? toBacking(node) : null,
   }

@@ -86,6 +86,8 @@ export interface StepWait<T> {
    * Registry, the canary, or every node. A watch reads this to choose which failures end the wait.
    */
   readonly waitsFor?: 'rejoin' | 'own-replicas' | 'registry' | 'canary' | 'every-node' | undefined
+  /** The node whose start the step waits for. If it does not come back, the run's advice names it. */
+  readonly awaitsNode?: (target: T) => string
 }
 
 /** What a finished step reports to the run. */
@@ -144,6 +146,11 @@ export interface StepDecision<T> {
    * Converts a decision of an older kdr that lacks newer fields. Without this function such a decision is taken again.
    */
   readonly migrate?: (journalled: Readonly<Record<string, unknown>>) => unknown
+  /**
+   * Whether the decision has put work off for a cause that may be gone by now. A resume restores such a decision, and
+   * then takes it again, so `resolve` can read the earlier value. Never set this for a baseline.
+   */
+  readonly isProvisional?: (target: T) => boolean
 }
 
 /** A step of any kind, as the engine reads it. */

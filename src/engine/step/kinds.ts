@@ -64,7 +64,7 @@ export interface WaitSpec<T> extends SpecBasics<T>, StepWait<T> {
 export type ReadStepSpec<T> = InspectSpec<T> | (WaitSpec<T> & StepReports<T>)
 
 /** For `decide`: a step that reads or waits, and whose target later steps read. */
-export type DecideSpec<T> = ReadStepSpec<T> & Pick<StepDecision<T>, 'migrate'>
+export type DecideSpec<T> = ReadStepSpec<T> & Pick<StepDecision<T>, 'migrate' | 'isProvisional'>
 
 /** For `verify`: a step that proves the result of the run. The proof of a recovery must say what it has examined. */
 export type VerifySpec<T> = ReadStepSpec<T> &

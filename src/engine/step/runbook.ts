@@ -167,6 +167,8 @@ export interface Runbook<Options> {
    * not diagnose the cluster to give advice at the end of the run.
    */
   readonly isOwnRecovery?: (recovery: Recovery, options: Options) => boolean
+  /** Names those of these nodes that are still down and need a person, each with its repair. Null if there is none. */
+  readonly adviseOnFailedNodes?: (now: Survey, names: readonly string[]) => Message | null
   /**
    * True if the run recovers the cluster. Its reported loss then includes that of earlier runs for the same failure.
    */

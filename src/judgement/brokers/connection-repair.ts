@@ -8,9 +8,10 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { hasFacts, listAllBrokerIds, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
 import { getGuardName, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { valueForDisplay } from '../../model/known.ts'
-import type { Survey } from '../../model/survey.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { minIsrGuard, noEmptyDiskLeaderGuard, uncleanKnownGuard } from '../guards/partitions.ts'
 import { hasQuorumGuard, voterMajorityGuard } from '../guards/start-stop.ts'
+import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
 import {
   findConnectionFailure,
   hasQuorum,
@@ -23,7 +24,7 @@ import {
 
 export interface ConnectionRepair {
   /** What a person has to do, before the recovery or in place of it. */
-  readonly advice: string
+  readonly advice: Message
   /** The further flags that the recovery needs, or null if it cannot do the restarts. */
   readonly flags: readonly string[] | null
   /** Set if no recovery can begin before the repair: the reason. */
@@ -90,7 +91,8 @@ const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonl
       .some(({ force, lacksData }) => force !== null && !lacksData)
   // A restart helps only with a new certificate, and kdr cannot see the files from which a broker would load it.
   const renew = `renew the certificate of ${nameBrokers(expired)}`
-  if (dead !== undefined || !expired.some(needsForce)) return { advice: `${renew}, then restart with`, flags: [] }
+  if (dead !== undefined) return { advice: `${renew} if you have not yet, then restart with`, flags: [] }
+  if (!expired.some(needsForce)) return { advice: `${renew}, then restart with`, flags: [] }
   const risk = isIsrHidden(now) ? 'kdr cannot read the ISR, so writes may pause' : 'Writes may pause'
   return {
     advice: `first ${renew}. ${risk} during a restart. Then restart one broker at a time with`,
@@ -98,10 +100,9 @@ const planRenewal = (now: SurveyWith<'brokers'>, first: number, expired: readonl
   }
 }
 
-/** Returns null if no broker refuses connections, or if a plain restart is all that it needs. */
-export const planConnectionRepair = (now: Survey): ConnectionRepair | null => {
+const planRepairOfRunning = (now: SurveyWith<'brokers'>): ConnectionRepair | null => {
   const brokers = listUnconnectableBrokers(now)
-  if (!hasFacts(now, 'brokers') || brokers.length === 0) return null
+  if (brokers.length === 0) return null
   const expired = listExpiredCertificates(now, brokers)
   if (expired[0] !== undefined) return planRenewal(now, expired[0], expired)
   if (now.partitions.known && !isLockedOut(now)) return null
@@ -112,6 +113,24 @@ export const planConnectionRepair = (now: Survey): ConnectionRepair | null => {
     flags: [],
     ...(isIsrHidden(now) && now.brokers.value.length > 1 && { obstacle: 'kdr cannot read the ISR' }),
   }
+}
+
+/**
+ * Returns null if no broker refuses connections, or if a plain restart is all that it needs. Brokers that are down come
+ * first, because the restart of another one would take a second replica or voter away.
+ */
+export const planConnectionRepair = (now: Survey): ConnectionRepair | null => {
+  if (!hasFacts(now, 'brokers')) return null
+  const repair = planRepairOfRunning(now)
+  if (repair === null) return null
+  const down = listAllBrokerIds(now).filter((id) => findBrokerNode(now, id) && staysOutOfService(now, id))
+  if (down.length === 0) return repair
+
+  const isDown = `${nameBrokers(down, 'is', 'are')} down`
+  const cures = adviseBrokerCures(now, down)
+  if (cures !== null) return { ...repair, advice: advise`${isDown}. First, ${cures}. Then ${repair.advice}` }
+  const start = repair.flags === null ? 'must start first. Then' : 'kdr starts dead brokers first. Before that,'
+  return { ...repair, advice: advise`${isDown}, and ${start} ${repair.advice}` }
 }
 
 /** Words the repair as the hint of a refusal. */

@@ -43,6 +43,7 @@ import {
   joinTruncatedNames,
   listNames,
 } from '../findings.ts'
+import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, type Refusals } from './define.ts'
 
@@ -219,6 +220,9 @@ const checkBrokerKnown = (now: BrokerSurvey, target: BrokerTarget): GuardRefusal
 
 const HIDDEN_ISR = 'kdr cannot read the ISR, because no broker accepts a new connection'
 
+const adviseOnDownBrokers = (now: Survey, down: readonly number[]): Message =>
+  advise`bring ${nameBrokers(down)} back first: ${adviseBrokerCures(now, down) ?? kdrNext('diagnose')}`
+
 /**
  * Checks the stop of a broker that accepts no new connection. Such a broker needs its restart, even while others are
  * down or replicas move. Its old connections keep it in its ISRs, so these still count. The operator may accept a pause
@@ -239,10 +243,14 @@ const checkUnreachableBrokerStop = (now: BrokerSurvey, target: BrokerTarget): Gu
   const atStake = now.partitions.known ? listPartitionsAtStake(now, now.partitions.value, target) : []
   const unreplicated = atStake.filter(({ replicas }) => replicas.length === 1).map(formatPartition)
   const force = unreplicated.length > 0 ? forceAsLoss(unreplicated) : ({ as: 'stop', partitions: [] } as const)
-  // A broker that has just been restarted needs a moment to be in sync.
-  const mayCatchUp = absent.length > 0 || atStake.some(({ isr, replicas }) => isr.length < replicas.length)
+  // A broker that has just been restarted needs a moment to be in sync. One that stays down is not worth a wait.
+  const down = absent.filter((id) => staysOutOfService(now, id))
+  const mayCatchUp =
+    absent.length > down.length ||
+    atStake.some(({ isr, replicas }) => listOtherBrokers(replicas, [...isr, ...down]).length > 0)
   const lacksData = !isLockedOut(now) && (refusal.lacksData === true || mayCatchUp)
-  return buildRefusal(MIN_ISR_GUARD, refusal.because, refusal.protects, refusal.instead, { force, lacksData })
+  const instead = down.length === 0 ? refusal.instead : adviseOnDownBrokers(now, down)
+  return buildRefusal(MIN_ISR_GUARD, refusal.because, refusal.protects, instead, { force, lacksData })
 }
 
 /** Checks that the broker can be stopped: all other brokers are up, no reassignment runs, and min ISR still holds. */

@@ -5,18 +5,19 @@ import { compact, groupBy } from '../../collections.ts'
 import { advise, joinAdvice, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { stripLogTimestamp } from '../../model/formats/log-lines.ts'
-import { valueForDisplay } from '../../model/known.ts'
-import { type ClusterNode, hasOldRevision, wasKilled } from '../../model/node.ts'
+import { isKnownAs, valueForDisplay } from '../../model/known.ts'
+import { type ClusterNode, hasOldRevision, isNodeDown, wasKilled } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
-import { classifyFailure } from '../brokers/classify-failure.ts'
+import { classifyFailure, getDiskSpaceStatus } from '../brokers/classify-failure.ts'
 import { findExitCause, findLoggedCause, listSignalsSinceStart, NO_QUORUM_PATTERN } from '../brokers/exit-cause.ts'
 import { getCure } from '../brokers/failure-rules.ts'
-import { hasQuorum } from '../brokers/status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../survey-views.ts'
 import { adviseOnFailedStart, isExpiredCertificate, isRefusedLogin } from './last-change.ts'
 import { adviseOnFullDisk, findStartObstacle } from './obstacles.ts'
 import { adviseOnQuorumSettings } from './quorum-address.ts'
+import { adviseOnUnappliedChange } from './unapplied-change.ts'
 
 const findKnownCause = (node: ClusterNode) =>
   findLoggedCause(listSignalsSinceStart(valueForDisplay(node.signals, [])), findExitCause(node) !== undefined)?.cause
@@ -54,7 +55,12 @@ export const findVoterRepairQuestion = (now: Survey, node: ClusterNode): RepairQ
 }
 
 /** Returns the cure for a node that has failed to start or may not start, or null if kdr knows none. */
-export const findCure = (now: Survey, node: ClusterNode): Message | null => {
+const findCure = (now: Survey, node: ClusterNode): Message | null => {
+  const [change, cure] = [adviseOnUnappliedChange(node), findCureOfCause(now, node)]
+  return change !== null && cure !== null ? advise`${change}. Otherwise, ${cure}` : (change ?? cure)
+}
+
+const findCureOfCause = (now: Survey, node: ClusterNode): Message | null => {
   const [broker] = listBrokersOnNodes(now, [node.name])
   if (broker !== undefined && (hasQuorum(now) || !node.roles.includes('controller')))
     return getCure(classifyFailure(now, broker))
@@ -66,9 +72,14 @@ export const findCure = (now: Survey, node: ClusterNode): Message | null => {
 
 const MAX_CURES = 3
 
-/** Lists the cures of these nodes, each once and with the nodes that need it. Returns null if there is none. */
-export const adviseCures = (now: Survey, nodes: readonly ClusterNode[]): Message | null => {
-  const cures = nodes.flatMap((node) => compact([findCure(now, node)]).map((cure) => ({ name: node.name, cure })))
+/**
+ * Lists the cures of these nodes, each once and with the nodes that need it. `fallback` is for a node whose cure kdr
+ * does not know. Returns null if there is none.
+ */
+export const adviseCures = (now: Survey, nodes: readonly ClusterNode[], fallback?: string): Message | null => {
+  const cures = nodes.flatMap((node) =>
+    compact([findCure(now, node) ?? fallback]).map((cure) => ({ name: node.name, cure })),
+  )
   const lines = [...groupBy(cures, ({ cure }) => spellCommands(cure)).values()].map(
     (same) => advise`on ${joinTruncated(same.map(({ name }) => name))}: ${same[0]?.cure}`,
   )
@@ -77,6 +88,24 @@ export const adviseCures = (now: Survey, nodes: readonly ClusterNode[]): Message
 
 export const adviseBrokerCures = (now: Survey, brokers: readonly number[]): Message | null =>
   adviseCures(now, compact(brokers.map((id) => findBrokerNode(now, id))))
+
+/** Lists the cures of the brokers on these nodes that are still down. A full disk is left to its own recovery. */
+export const adviseOnFailedNodes = (now: Survey, names: readonly string[]): Message | null => {
+  const down = listBrokersOnNodes(now, names).filter(
+    (id) =>
+      ['down', 'hung'].includes(getBrokerStatus(now, id).status) && getDiskSpaceStatus(now, id).freeSpace === 'enough',
+  )
+  return adviseCures(now, compact(down.map((id) => findBrokerNode(now, id))), 'repair the cause that its log shows')
+}
+
+/** Whether the broker does not serve, and only a person or a start by kdr can change that. Waiting for it is futile. */
+export const staysOutOfService = (now: Survey, id: number): boolean => {
+  const node = findBrokerNode(now, id)
+  if (node === undefined) return isBrokerWithoutNode(now, id)
+  if (!isNodeDown(node)) return false
+  const isLeftStopped = isKnownAs(node.state, 'stopped') && node.restartPolicy === 'never'
+  return isLeftStopped || getCure(classifyFailure(now, id)) !== null
+}
 
 /** Lists the limits that these brokers have run into. A new process works without a repair, but only for a while. */
 export const listLimitsToRaise = (now: Survey, brokers: readonly number[]): readonly string[] => {

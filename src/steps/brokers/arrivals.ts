@@ -115,7 +115,8 @@ export const noRaceGuard = (race: StartRace): Guard<{ readonly broker: number }>
       : buildUnknownRefusal(BLANK_DISK_GUARD, because, labelBroker(target), 'resume the run, which waits for them')
   })
 
-export const waitForRivals = (race: StartRace): Step =>
+/** `listOverdue` returns the brokers that the run has already waited for in vain. */
+export const waitForRivals = (race: StartRace, listOverdue: BrokerArrivals['listOverdue']): Step =>
   waitFor<null>({
     id: 'await-earlier',
     waitsFor: 'rejoin',
@@ -124,8 +125,11 @@ export const waitForRivals = (race: StartRace): Step =>
     aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
     budget: { expected: minutes(1), deadline: REJOIN_TIMEOUT_MS },
     resolve: async (world) => {
-      await race.disks.refresh(world, await world.survey(), [])
-      return { target: null }
+      const now = await world.survey()
+      await race.disks.refresh(world, now, [])
+      const overdue = race.rivals.filter(({ broker }) => listOverdue().includes(broker))
+      const blocked = hasFacts(now, 'brokers', 'partitions') ? explainRace(now, { ...race, rivals: overdue }) : null
+      return blocked === null ? { target: null } : { blocked }
     },
     isRoutine: () => true,
     preview: () => `wait until broker ${race.broker} depends on no broker that is still starting`,

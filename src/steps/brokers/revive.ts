@@ -6,6 +6,8 @@
 //    brokers that are still down.
 // 4. `requireBrokersBack` stops the run if a broker is still missing.
 //
+// A resume makes a plan again if it has postponed a start, because the operator may have repaired the cause.
+//
 // A partition is "endangered" if a broker would lead it without all its records. `gone` lists the brokers that the
 // operator has given up.
 
@@ -70,7 +72,9 @@ import {
   type UncleanElectionTopics,
 } from '../partitions/unclean-election.ts'
 import { surveyUntil } from '../polling.ts'
+import { formatContinuation } from '../resume-advice.ts'
 import { type BrokerArrivals, noRaceGuard, waitForRivals } from './arrivals.ts'
+import { describeBrokerMove, type FailedBroker, toFailedBrokers } from './failed-broker.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { waitForRenewedBroker } from './renewed-certificate.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
@@ -85,6 +89,12 @@ interface StartPlan extends BrokerStartOrder {
   readonly notes: readonly string[]
   /** The brokers that run with an expired certificate, in the order of their restarts. */
   readonly expired: readonly number[]
+  /** After a resume: the starts of the earlier plan whose brokers run by now. Their remaining steps come first. */
+  readonly started: readonly GroupedStart[]
+  /** After a resume: the brokers whose start the earlier plan had, and this one postpones. */
+  readonly withdrawn: readonly number[]
+  /** The brokers that another node runs than when the run began, as after a repair of swapped disks. */
+  readonly moved: readonly FailedBroker[]
 }
 
 /** What both rounds of starts share. */
@@ -176,6 +186,7 @@ const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerSt
 
 /** Refuses to go on if no broker runs, none is starting by itself, and kdr may start none. */
 const refuseIfNoneCanStart = (
+  world: ReadWorld,
   now: SurveyWith<'brokers'>,
   dead: readonly number[],
   gone: readonly number[],
@@ -188,16 +199,36 @@ const refuseIfNoneCanStart = (
   if (isProjected(now) || brokers.length === 0 || blockers.length < brokers.length) return null
   return {
     blocked: advise`no broker runs, and none may start: ${joinAdviceTruncated(blockers, 3)}`,
-    hint: adviseOnMissingBrokers(now, brokers),
+    hint: adviseOnMissingBrokers(world, now, brokers),
   }
 }
 
 /** Says what to change first, and how to go on, if these brokers are not back. */
-export const adviseOnMissingBrokers = (now: Survey, brokers: readonly number[]): Message => {
+const adviseOnMissingBrokers = (world: ReadWorld, now: Survey, brokers: readonly number[]): Message => {
   const cures = adviseBrokerCures(now, brokers)
   const giveUp = kdr('recover', 'multi-broker', '--gone', brokers.join())
-  const repair = cures === null ? 'repair it and resume the run' : advise`${cures}. Then resume the run`
+  const repair = advise`${cures ?? `repair ${nameBrokers(brokers)}`}. To continue: ${formatContinuation(world)}`
   return adviseManualRepair(now, brokers) ?? advise`${repair}; if it will never come back: ${giveUp}`
+}
+
+const isUpOrStarting = (now: Survey, broker: number): boolean =>
+  ['up', 'starting'].includes(getBrokerStatus(now, broker).status)
+
+/** Adds to a new plan what the run still needs of the `earlier` one: its unfinished steps, and the risks that it took. */
+const continuePlan = (now: Survey, earlier: StartPlan, plan: StartPlan): StartPlan => {
+  const earlierStarts = [...earlier.started, ...earlier.order]
+  const started = earlierStarts.filter(({ broker }) => isUpOrStarting(now, broker))
+  const lastGroup = Math.max(0, ...started.map(({ group }) => group))
+  const starting = started.map(({ broker }) => broker).filter((broker) => !isBrokerUp(now, broker))
+  const isPlanned = (id: number) => [...started, ...plan.order].some(({ broker }) => broker === id)
+  return {
+    ...plan,
+    started,
+    order: plan.order.map((each) => ({ ...each, group: lastGroup + each.group, after: [...starting, ...each.after] })),
+    withdrawn: [...earlier.withdrawn, ...earlierStarts.map(({ broker }) => broker)].filter((id) => !isPlanned(id)),
+    atRisk: unique([...earlier.atRisk, ...plan.atRisk]),
+    expired: unique([...earlier.expired, ...plan.expired]),
+  }
 }
 
 /**
@@ -208,8 +239,8 @@ export const planBrokerStarts = (
   outage: Decision<BrokerOutage>,
   id: 'plan-starts' | 'plan-rest',
   inputs: RevivalInputs,
-): Decision<StartPlan> =>
-  decide<StartPlan>({
+): Decision<StartPlan> => {
+  const decision: Decision<StartPlan> = decide<StartPlan>({
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
     why:
@@ -221,12 +252,13 @@ export const planBrokerStarts = (
       const now = await surveyAfterFencing(world, disks)
       if (!hasFacts(now, 'members', 'brokers')) return explainUnread(now, 'members', 'brokers')
       const { dead, gone } = outage.value()
-      const brokers = dead
-        .map(({ broker }) => broker)
-        .filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
+      const earlier = decision.valueOrNull()
+      const planned = earlier === null ? [] : [...earlier.started, ...earlier.order].map(({ broker }) => broker)
+      const isStarted = (broker: number) => (planned.includes(broker) ? isUpOrStarting : isBrokerUp)(now, broker)
+      const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && !isStarted(broker))
       const unread =
         brokers.length === 0 ? null : (findUnknownStatus(now, brokers) ?? findMissedFact(now, 'partitions'))
-      const obstacle = unread ?? refuseIfNoneCanStart(now, brokers, gone)
+      const obstacle = unread ?? refuseIfNoneCanStart(world, now, brokers, gone)
       if (obstacle !== null) return obstacle
       await disks.refresh(world, now, brokers)
       const notServing = brokers.filter((broker) => !servesOldConnections(now, broker))
@@ -245,8 +277,13 @@ export const planBrokerStarts = (
       // A broker that this run has started is still catching up, and the guard of the next stop waits for it.
       const hasOnlyRestarts = expired.length === dead.length
       const refusal = hasOnlyRestarts ? refuseBesideLaggingBroker(now, expired) : null
-      return refusal ?? { target: { ...plan, notes, order, expired } }
+      const movedIds = dead.flatMap((each) => (describeBrokerMove(now, each) === null ? [] : [each.broker]))
+      const moved = toFailedBrokers(now, movedIds)
+      if (!('target' in moved)) return moved
+      const fresh = { ...plan, notes, order, expired, started: [], withdrawn: [], moved: moved.target }
+      return refusal ?? { target: earlier === null ? fresh : continuePlan(now, earlier, fresh) }
     },
+    isProvisional: ({ held: postponed }) => postponed.length > 0,
     // Journals of older releases lack these lists, and the groups.
     migrate: (journalled) => {
       const order = journalled['order'] as readonly PlannedBrokerStart[]
@@ -254,6 +291,9 @@ export const planBrokerStarts = (
         atRisk: [],
         notes: [],
         expired: [],
+        started: [],
+        withdrawn: [],
+        moved: [],
         ...journalled,
         order: order.every((start) => 'group' in start) ? order : startOneByOne(order),
       }
@@ -269,6 +309,8 @@ export const planBrokerStarts = (
     brief: summarizeStartOrder,
     summary: (plan) => joinAdvice(describeStartOrder(plan), '; ') || 'no broker is left to start',
   })
+  return decision
+}
 
 /** The place of one broker among the starts. */
 interface StartPlace {
@@ -319,7 +361,17 @@ const buildReviveSteps = (
   const done = parts.findLastIndex(({ id }) => postponedAt.includes(id))
   // The brokers that have come back since the last attempt may allow an election that was not possible then.
   const left = done < 0 ? parts : [...elections, ...parts.slice(done)]
-  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race))]), ...left]
+  return [...(rivals.length === 0 ? [] : [mayPostpone(waitForRivals(race, arrivals.listOverdue))]), ...left]
+}
+
+/** Replaces those dead brokers of the outage that another node runs by now. */
+const withMovedBrokers = (
+  outage: Decision<BrokerOutage>,
+  listMoved: () => readonly FailedBroker[],
+): Decision<BrokerOutage> => {
+  const update = (each: FailedBroker) => listMoved().find(({ broker }) => broker === each.broker) ?? each
+  const value = () => ({ ...outage.value(), dead: outage.value().dead.map(update) })
+  return { step: outage.step, value, valueOrNull: () => (outage.valueOrNull() === null ? null : value()) }
 }
 
 export interface BrokerRevival {
@@ -330,12 +382,13 @@ export interface BrokerRevival {
 
 /** Returns the steps for each broker of the plan. Their keys name only the broker, whatever its group is. */
 export const reviveEachBroker = (
-  outage: Decision<BrokerOutage>,
+  firstOutage: Decision<BrokerOutage>,
   plan: Decision<StartPlan>,
   id: 'revive' | 'rest',
   inputs: RevivalInputs,
 ): BrokerRevival => {
   const { disks, arrivals } = inputs
+  const outage = withMovedBrokers(firstOutage, () => plan.valueOrNull()?.moved ?? [])
   const uncleanChecks = new Map<number, Decision<UncleanElectionTopics>>()
   const getUncleanCheck = (broker: number): Decision<UncleanElectionTopics> => {
     const found = uncleanChecks.get(broker) ?? recordUncleanElectionTopics()
@@ -343,7 +396,8 @@ export const reviveEachBroker = (
     return found
   }
 
-  const queue = createStartQueue(() => plan.valueOrNull()?.order ?? [], arrivals.listFailed)
+  const listStarts = () => [...(plan.valueOrNull()?.started ?? []), ...(plan.valueOrNull()?.order ?? [])]
+  const queue = createStartQueue(listStarts, arrivals.listFailed)
   const buildStart = (broker: number, place: Pick<StartPlace, 'isInGroup' | 'rivals' | 'later'>) =>
     buildReviveSteps(
       outage,
@@ -381,7 +435,11 @@ export const reviveEachBroker = (
     items: () => {
       const groups = queue.listGroups()
       const all = groups.flat()
-      return groups.flatMap((group) => {
+      // The loss also depends on what the run saw before a start that it has withdrawn since.
+      const withdrawn = (plan.valueOrNull()?.withdrawn ?? []).map((broker) =>
+        toItem(broker, 'start', false, [getUncleanCheck(broker).step]),
+      )
+      const planned = groups.flatMap((group) => {
         const isInGroup = group.length > 1
         const starts = group.map((broker, at) => {
           const rivals = unique([...group.slice(0, at), ...arrivals.listOverdue()]).filter((other) => other !== broker)
@@ -390,30 +448,54 @@ export const reviveEachBroker = (
         })
         return [...starts, ...group.map((broker) => toItem(broker, 'wait', isInGroup, buildWaits(broker, isInGroup)))]
       })
+      return [...withdrawn, ...planned]
     },
   })
   return { each, uncleanSeen: () => [...uncleanChecks.values()].flatMap((check) => check.valueOrNull()?.on ?? []) }
 }
 
-/** Returns the brokers that are not back, each with the reason from the plan or else its current state. */
-const listMissingBrokers = (
-  now: Survey,
-  { dead, gone }: BrokerOutage,
-  { held: postponed }: BrokerStartOrder,
-): readonly PlannedBrokerStart[] =>
-  dead
-    .filter(({ broker }) => !gone.includes(broker) && !isBrokerUp(now, broker))
-    .map(
-      ({ broker }) =>
-        postponed.find((each) => each.broker === broker) ?? { broker, because: describeBrokerState(now, broker) },
-    )
+interface MissingBroker extends PlannedBrokerStart {
+  /** The plan has postponed its start, and the cause is gone. */
+  readonly mayStart: boolean
+}
 
 /** Describes a broker's status, with the line of its log that explains it, if there is one. */
-export const describeBrokerState = (now: Survey, broker: number): string => {
+const describeBrokerState = (now: Survey, broker: number): string => {
   const { because } = getBrokerStatus(now, broker)
   const line = getLastLogSignal(findBrokerNode(now, broker))
   return line === undefined ? because : `${because}: ${line}`
 }
+
+/** Returns the brokers that are not back. Each has the reason why it may not start now, or else its state. */
+export const listMissingBrokers = (
+  now: Survey,
+  { dead, gone }: BrokerOutage,
+  plan: BrokerStartOrder,
+): readonly MissingBroker[] => {
+  const ids = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
+  const wasPostponed = (id: number) => plan.held.some(({ broker }) => broker === id)
+  // At a terminal, the operator may have made a repair since the plan, and lets kdr check again.
+  const mayHaveChanged = ids.some(wasPostponed) && !isProjected(now)
+  const { held } = mayHaveChanged && hasFacts(now, 'brokers', 'partitions') ? planStartOrder(now, ids, 'too') : plan
+  return ids.map((broker) => {
+    if (!wasPostponed(broker)) return { broker, because: describeBrokerState(now, broker), mayStart: false }
+    const because = held.find((each) => each.broker === broker)?.because
+    return { broker, because: because ?? 'it can start now', mayStart: because === undefined }
+  })
+}
+
+export const describeMissingBrokers = (missing: readonly MissingBroker[]): Message =>
+  joinAdvice(missing.map(describeStart), '; ')
+
+/** Says how to go on. A resume starts the brokers that can start by now, and then names the others again. */
+export const adviseAfterStarts = (world: ReadWorld, now: Survey, missing: readonly MissingBroker[]): Message =>
+  missing.some(({ mayStart }) => mayStart)
+    ? formatContinuation(world)
+    : adviseOnMissingBrokers(
+        world,
+        now,
+        missing.map(({ broker }) => broker),
+      )
 
 /** Builds the step that stops the run while a broker that should be back is missing. */
 export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
@@ -436,7 +518,7 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const blocked = advise`not back yet: ${joinAdvice(brokers, '; ')}`
       // Give no hint for a full disk: the diagnosis recommends `recover disk-full` (`next`), which makes room.
       if (world.diagnose(now).recovery?.scenario === 'disk-full') return { blocked }
-      return { blocked, hint: adviseOnMissingBrokers(now, ids) }
+      return { blocked, hint: adviseAfterStarts(world, now, left) }
     },
     preview: ({ brokers }) => advise`repair first: ${joinAdvice(brokers, '; ')}`,
     expect: (now) =>
@@ -448,6 +530,6 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       const left = listMissingBrokers(now, outage.value(), plan.value())
       return left.length === 0
         ? { state: 'done', detail: 'every broker is back' }
-        : { state: 'under-way', detail: joinAdvice(left.map(describeStart), '; ') }
+        : { state: 'under-way', detail: describeMissingBrokers(left) }
     },
   })

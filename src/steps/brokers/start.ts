@@ -7,7 +7,6 @@ import { compact, omitUndefined } from '../../collections.ts'
 import { type Decision, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { findExitCause } from '../../judgement/brokers/exit-cause.ts'
-import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { needsNewPod } from '../../judgement/brokers/rollouts.ts'
 import {
   BROKER_STARTUP_MS,
@@ -21,7 +20,8 @@ import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions, type ReplicaFacts } from '../../judgement/loss/compare-replicas.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { findLongestSession } from '../../judgement/plans/start-order.ts'
-import type { RepairQuestion } from '../../judgement/starts/cures.ts'
+import { adviseCures, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import { adviseOnUnappliedChange } from '../../judgement/starts/unapplied-change.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { omitDigits, stripLogTimestamp } from '../../model/formats/log-lines.ts'
 import { isKnownTrue, known, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
@@ -89,7 +89,14 @@ const describeOtherId = ({ name, id }: ClusterNode, broker: number): string | nu
  * Returns the progress of a start, which is done when the broker runs, is registered and answers. The registration
  * alone is not enough, because the old one lasts until its session ends.
  */
-export const checkBrokerRejoined = (
+export const checkBrokerRejoined: typeof checkBrokerStart = (now, failed) => {
+  const progress = checkBrokerStart(now, failed)
+  const node = progress.state === 'under-way' ? findNodeByName(now, failed.member) : undefined
+  const change = node && adviseOnUnappliedChange(node)
+  return change ? { ...progress, detail: change } : progress
+}
+
+const checkBrokerStart = (
   now: Survey,
   { broker, member: name, restarts }: Pick<FailedBroker, 'broker' | 'member' | 'restarts'>,
 ): StepProgress => {
@@ -110,7 +117,7 @@ export const checkBrokerRejoined = (
     if (node.restartPolicy !== 'never' && newExits < MAX_EXITS) return { state: 'under-way', detail }
 
     const failure = classifyFailure(now, broker)
-    const repair = getCure(failure) ?? undefined
+    const repair = adviseCures(now, [node]) ?? undefined
     const fatalReason = `${name} exited again: ${failure.because}`
     return { state: 'not-started', detail, fatalReason, ...omitUndefined({ repair }) }
   }
@@ -205,6 +212,7 @@ export const waitForBrokerRejoin = ({
   waitFor<FailedBroker>({
     id: 'await-rejoin',
     waitsFor: 'rejoin',
+    awaitsNode: ({ member }) => member,
     title: 'Wait until the broker has rejoined',
     brief: true,
     why: 'The platform should restart the broker. Wait until it has.',
@@ -303,6 +311,7 @@ export const startFailedBroker = ({
   return buildStartStep<StartBrokerTarget>({
     id: 'start-broker',
     waitsFor: 'rejoin',
+    awaitsNode: ({ member }) => member,
     title: 'Start the failed broker and wait until it has rejoined',
     skipWait: isInGroup,
     brief: true,

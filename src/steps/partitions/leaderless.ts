@@ -50,6 +50,7 @@ import { minutes, plural, seconds } from '../../units.ts'
 import type { OutageSnapshot } from '../brokers/evidence.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { surveyUntil } from '../polling.ts'
+import { formatContinuation } from '../resume-advice.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
 import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
@@ -168,14 +169,14 @@ const REQUIRE_LEADER_TEXTS = {
   'demand-led': {
     title: 'Check that every partition has a leader',
     why: 'This step lists partitions for which no broker may be elected. All others have a leader.',
-    hint: 'bring back the named brokers with their disks, then resume; no other broker may be elected',
+    hint: 'bring back the named brokers with their disks; no other broker may be elected',
   },
   'demand-lost': {
     title: 'Check that no partition was lost with the brokers',
     why: 'A partition that had replicas only on lost brokers has no leader, and no replica to copy from.',
     hint:
       'bring back the broker with its disk. ' +
-      'If the disk is lost for good, delete the topic and create it again, or restore it from a backup. Then resume',
+      'If the disk is lost for good, delete the topic and create it again, or restore it from a backup',
   },
 } as const
 
@@ -219,9 +220,7 @@ const adviseOnFailedBroker = (now: Survey, brokers: readonly number[]): Message 
   brokers.flatMap((broker) => {
     const failure = classifyFailure(now, broker)
     const cure = getCure(failure)
-    return cure === null
-      ? []
-      : [advise`broker ${broker} is down: ${failure.because}. To repair it: ${cure}. Then resume`]
+    return cure === null ? [] : [advise`broker ${broker} is down: ${failure.because}. To repair it: ${cure}`]
   })[0]
 
 /**
@@ -258,13 +257,11 @@ export const requirePartitionLeaders = (
 
       const { dead, gone } = inputs.outage.value()
       const awaitedBrokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
+      const repair = adviseOnFailedBroker(now, awaitedBrokers) ?? REQUIRE_LEADER_TEXTS[id].hint
       if (stuck.length > 0)
         return {
           blocked: `${plural(stuck.length, 'partition has', 'partitions have')} no leader: ${joinTruncated(stuck, 3)}`,
-          hint:
-            adviseManualRepair(now, awaitedBrokers) ??
-            adviseOnFailedBroker(now, awaitedBrokers) ??
-            REQUIRE_LEADER_TEXTS[id].hint,
+          hint: adviseManualRepair(now, awaitedBrokers) ?? advise`${repair}. To continue: ${formatContinuation(world)}`,
         }
 
       const names = joinTruncatedBy(verdicts, getVerdictName)

@@ -32,7 +32,7 @@ import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
-import { advise, joinAdvice, joinAdviceTruncated, type Message } from '../../model/advice.ts'
+import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
   explainUnread,
@@ -50,9 +50,10 @@ import { watchArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import { type BrokerOutage, filterDeadBrokers } from '../brokers/outage.ts'
 import {
-  adviseOnMissingBrokers,
+  adviseAfterStarts,
   type BrokerRevival,
-  describeBrokerState,
+  describeMissingBrokers,
+  listMissingBrokers,
   planBrokerStarts,
   type RevivalInputs,
   reviveEachBroker,
@@ -349,21 +350,12 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
         : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`,
   })
 
-/** Says why each broker is not back: the reason why the plan postponed its start, or else its current state. */
-const describeMissingBrokers = (
-  now: Survey,
-  { dead }: BrokerOutage,
-  { held: postponed }: BrokerStartOrder,
-): readonly Message[] =>
-  dead
-    .filter(({ broker }) => !isBrokerUp(now, broker))
-    .map(({ broker }) => {
-      const because = postponed.find((each) => each.broker === broker)?.because ?? describeBrokerState(now, broker)
-      return advise`broker ${broker}: ${because}`
-    })
-
-const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
-  waitFor<{ readonly left: readonly Message[] }>({
+const requireDeadBrokersBack = (
+  outage: Decision<BrokerOutage>,
+  plan: Decision<BrokerStartOrder>,
+  mayStart: () => boolean,
+): Step =>
+  waitFor<{ readonly left: Message }>({
     id: 'demand-brokers',
     title: 'Check that every broker is back',
     why: 'This step lists brokers that need a repair before they can start. The others already serve.',
@@ -371,27 +363,27 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
     budget: { expected: seconds(1) },
     resolve: async (world) => {
       const now = await world.survey()
-      const left = describeMissingBrokers(now, outage.value(), plan.value())
-      if (left.length === 0) return { nothing: 'every broker is back' }
+      const missing = listMissingBrokers(now, outage.value(), plan.value())
+      if (missing.length === 0) return { nothing: 'every broker is back' }
+      const left = describeMissingBrokers(missing)
       if (isProjected(now)) return { target: { left } }
 
-      const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
+      const ids = missing.map(({ broker }) => broker)
       const unread = findUnknownStatus(now, ids) ?? findMissedPing(now, ids)
       if (unread !== null) return unread
-      const blocked = advise`the quorum is back, but not every broker: ${joinAdvice(left, '; ')}`
-      // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, or elect leaders.
-      // `next` has the words of the command that the diagnosis recommends, such as `recover disk-full`.
-      if (['disk-full', 'multi-broker'].includes(world.diagnose(now).recovery?.scenario ?? '')) return { blocked }
-
-      return { blocked, hint: adviseOnMissingBrokers(now, ids) }
+      const blocked = advise`the quorum is back, but not every broker: ${left}`
+      // Give no hint if the diagnosis leads to a recovery that can do more: make room on a disk, elect leaders, or start
+      // the brokers that not even a resume of this run would start.
+      const canDoMore = ['disk-full', 'multi-broker'].includes(world.diagnose(now).recovery?.scenario ?? '')
+      return canDoMore || !mayStart() ? { blocked } : { blocked, hint: adviseAfterStarts(world, now, missing) }
     },
-    preview: ({ left }) => advise`repair first: ${joinAdvice(left, '; ')}`,
+    preview: ({ left }) => advise`repair first: ${left}`,
     expect: (now) => outage.value().dead.reduce((after, { broker }) => projectBrokerBack(after, broker), now),
     done: (now) => {
-      const left = describeMissingBrokers(now, outage.value(), plan.value())
+      const left = listMissingBrokers(now, outage.value(), plan.value())
       return left.length === 0
         ? { state: 'done', detail: 'every broker is back' }
-        : { state: 'under-way', detail: joinAdviceTruncated(left) }
+        : { state: 'under-way', detail: describeMissingBrokers(left) }
     },
   })
 
@@ -422,7 +414,7 @@ export const reviveDeadBrokers = (
     ...waitForLiveReplicas(outage, 'await-replicas', priorProblems, disks),
     secondPlan.step,
     secondStarts.each,
-    requireDeadBrokersBack(outage, secondPlan),
+    requireDeadBrokersBack(outage, secondPlan, mayStart),
     ...waitForLiveReplicas(outage, 'await-rest', priorProblems, disks),
   ]
   const each = forEach({

@@ -32,7 +32,7 @@ import {
   isSilentController,
   QUORUM_CASES,
 } from '../../judgement/quorum/status.ts'
-import { findCure, findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
+import { adviseCures, findVoterRepairQuestion, type RepairQuestion } from '../../judgement/starts/cures.ts'
 import { findLoggedDamage, listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, kdr, kdrNext } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -171,7 +171,7 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
     const exit = valueForDisplay(observed.node.lastExit, null)
     const line = getLastLogSignal(observed.node)
     const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}${line === undefined ? '' : `: ${line}`}`
-    const repair = findCure(now, observed.node)
+    const repair = adviseCures(now, [observed.node])
     return { state: 'not-started', detail: text, fatalReason: text, ...(repair !== null && { repair }) }
   }
 

@@ -41,7 +41,7 @@ import {
   type RegistryRestartNeed,
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
-import { findCure } from '../../judgement/starts/cures.ts'
+import { adviseCures } from '../../judgement/starts/cures.ts'
 import { formatKdrCommand, type Message } from '../../model/advice.ts'
 import { isKnownTrue, known, mapKnown, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -198,7 +198,7 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
   if (node.state.value === 'stopped') {
     const detail = addExitCause(now, `${name} does not run`, name)
-    const repair = findCure(now, node)
+    const repair = adviseCures(now, [node])
     return node.restartPolicy === 'never'
       ? { state: 'not-started', detail, fatalReason: detail, ...(repair !== null && { repair }) }
       : { state: revives ? 'under-way' : 'not-started', detail }

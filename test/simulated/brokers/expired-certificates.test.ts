@@ -93,6 +93,27 @@ describe.each([
     expect(simulation.state.time.now()).toBeLessThan(minutes(2))
   })
 
+  it('names a broker that a wrong renewal has killed, and does not wait for it', async () => {
+    const simulation = await expireAll(options)
+    const first = await run(simulation, command, (event) => {
+      if (event.type === 'step.intent' && event.key.match(/^stop-remains\[.*2\]/))
+        getDisasters(simulation).spoil('kafka2', true)
+    })
+    const NAMES_DEAD_BROKER = /^(broker 2 is down\. First, )?on kafka2: undo the last change/
+    expect(first.hint).toMatch(NAMES_DEAD_BROKER)
+    expect(await readAdvice(simulation)).toMatch(NAMES_DEAD_BROKER)
+
+    const notes: string[] = []
+    const second = await run(simulation, PLAIN, (event) => event.type === 'note' && notes.push(event.text))
+    expect(second.hint, second.why).toMatch(NAMES_DEAD_BROKER)
+    expect(notes.join()).not.toContain('looking again')
+    expect(listStops(simulation)).toEqual(['kafka1', 'kafka2'])
+
+    getDisasters(simulation).mend('kafka2')
+    expect(await run(simulation, `runs resume ${second.run}`)).toMatchObject({ outcome: 'recovered' })
+    expect(listViolations(simulation)).toEqual([])
+  })
+
   it('prints the steps by hand if the first broker cannot copy from the others', async () => {
     const simulation = await expireAll(options)
     const { why, hint } = await run(simulation, FORCED, (event) => {

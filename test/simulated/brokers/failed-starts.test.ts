@@ -55,7 +55,7 @@ it('the diagnosis and the recovery of a registry quote the error of its start', 
   crashWithFault(simulation.state, node)
   expect(await runCommand(simulation, ['recover', 'schema-registry'])).toMatchObject({
     why: expect.stringContaining('no key'),
-    hint: expect.stringMatching(/^undo the last change/),
+    hint: expect.stringMatching(/^on registry\S*: undo the last change/),
   })
   expect(spellCommands((await diagnoseNow(simulation)).because)).toMatch(/no key.*undo the last change/)
 })

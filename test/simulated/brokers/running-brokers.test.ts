@@ -236,7 +236,9 @@ it('advises fixing the cause before a resume for a broker that dies at every sta
   const simulation = openSimulation()
   getDisasters(simulation).ail('kafka3', 'bad-keystore')
   const first = await run(simulation, 'recover single-broker')
-  expect(first.hint).toMatch(new RegExp(`^undo the last change .* repair the cause .* kdr runs resume ${first.run}$`))
+  expect(first.hint).toMatch(
+    new RegExp(`^on kafka\\d: undo the last change .* repair the cause .* kdr runs resume ${first.run}$`),
+  )
   expect((await run(simulation, `runs resume ${first.run}`)).hint).toContain('has ended like this before')
 })
 

@@ -103,6 +103,8 @@ describe.each(['zookeeper', 'kraft'] as const)('the starts of several brokers wi
     expect(result.why).toContain('broker 2 is still starting, and the order of the starts matters for orders-0')
     expect(listStarts(simulation)).toEqual(['kafka2', 'kafka4', 'kafka5'])
     expect(simulation.world.log(2, 'orders', 0).end).toBe(10)
+    // kdr waits for broker 2 only once.
+    expect(simulation.state.time.now()).toBeLessThan(minutes(20))
   })
 
   it('are refused if the leader that made their order irrelevant dies during the question', async () => {

@@ -10,7 +10,7 @@ import { type Fault, getFaultRecipe, PARTITION_FAULTS, RUNNING_FAULTS } from '..
 import { minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters, type StartupFault } from '../disasters.ts'
-import { followNext, openWithRecords } from '../follow-next.ts'
+import { type FollowOptions, followNext, openWithRecords } from '../follow-next.ts'
 import { findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
@@ -176,36 +176,40 @@ const CASES: readonly (readonly [string, SimNode['role'], Record<string, NodeFau
 
 const TIME_LIMIT_PATTERN = /no progress for|not done within/
 
-const followAndCheck = async (simulation: Simulation, tolerated?: RegExp) => {
-  const { story, end, problems, longestFailedRun } = await followNext(simulation)
+const followAndCheck = async (simulation: Simulation, options: FollowOptions, tolerated?: RegExp) => {
+  const { story, end, problems, longestFailedRun } = await followNext(simulation, options)
   const text = story.join('\n')
   const findings = [...problems.filter((each) => !tolerated?.test(each)), ...findEffectsWithoutIntent(simulation)]
   expect(findings, text).toEqual([])
   expect(TIME_LIMIT_PATTERN.test(text), text).toBe(false)
   expect(longestFailedRun, text).toBeLessThan(minutes(4))
-  return { end, text, advice: story.at(-1) }
+  return { end, text, advice: story.find((line) => line.startsWith('by hand')) }
 }
 
-describe.each(CASES)('following "Next:" if all %s have the same fault', (_, role, faults, cluster) => {
+describe.each(CASES)('following "Next:" if all %s have the same fault', (title, role, faults, cluster) => {
+  const row = CASES.findIndex(([each]) => each === title)
   it.each(Object.entries(faults).filter(([, { only }]) => only?.(cluster) ?? true))(
     'heals %s, or names its cause and the repair',
-    async (_, { inject, byHand, repair, tolerated, options }) => {
+    async (name, { inject, byHand, repair, tolerated, options }) => {
       const simulation = await openWithRecords({ ...cluster, ...options })
       const nodes = simulation.state.nodes.filter((node) => node.role === role)
       expect(nodes.length).toBeGreaterThan(1)
       for (const node of nodes) await inject(simulation, node)
 
-      const first = await followAndCheck(simulation, tolerated)
-      if (first.end === 'healthy') return
-      expect(byHand, first.text).toBeDefined()
-      expect(first, first.text).toMatchObject({
-        text: expect.stringMatching(byHand?.[0] ?? ''),
-        advice: expect.stringMatching(byHand?.[1] ?? ''),
-      })
-      if (repair === undefined) return
-      for (const node of nodes) repair(simulation, node)
-      const second = await followAndCheck(simulation)
-      expect(second.end, second.text).toBe('healthy')
+      let isRepaired = false
+      const repairOnce = (): boolean => {
+        if (repair === undefined || isRepaired) return false
+        for (const node of nodes) repair(simulation, node)
+        isRepaired = true
+        return true
+      }
+      const isAtTerminal = (row + Object.keys(faults).indexOf(name)) % 2 === 0
+      const { end, text, advice } = await followAndCheck(simulation, { isAtTerminal, repair: repairOnce }, tolerated)
+      if (end === 'healthy' && !isRepaired) return
+      expect(byHand, text).toBeDefined()
+      expect(text.split('\nrepaired')[0]).toMatch(byHand?.[0] ?? '')
+      expect(advice, text).toMatch(byHand?.[1] ?? '')
+      if (repair !== undefined) expect(end, text).toBe('healthy')
     },
   )
 })

@@ -1,6 +1,8 @@
 // From any state, following `Next:` ends healthy or at a named repair by hand, within four commands, and passes the
 // judge of test/chaos. The states are those after every fault of the simulation: alone, in pairs, and with the second
 // one in the middle of a run.
+// Half of the cases are played at a terminal. Faults that need a person are repaired as kdr advises, and no refusal may
+// outlive that repair.
 // Of the pairs, a test run plays every 40th. KDR_PAIRS=all plays all of them.
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../../src/engine/events.ts'
@@ -8,7 +10,9 @@ import { KdrError } from '../../../src/errors.ts'
 import { type Fault, getFaultRecipe } from '../../../src/ports/faults.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { getDisasters } from '../disasters.ts'
 import { type FollowedAdvice, followNext, openWithRecords } from '../follow-next.ts'
+import { breakNode, type RepairableFault, repairAsAdvised } from '../hand-repairs.ts'
 import { findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
@@ -55,14 +59,15 @@ const MOMENTS: readonly ((event: RunEvent) => boolean)[] = [
 
 describe.each(Object.entries(SINGLE_FAULT_CLUSTERS))(
   'running the commands that kdr advises after "Next:" on %s',
-  (_, options) => {
+  (name, options) => {
     it('leads to a healthy cluster or to a manual repair after every single fault', async () => {
       const found: string[] = []
       const ends = new Set<string>()
-      for (const fault of listFaults(options)) {
+      for (const [at, fault] of listFaults(options).entries()) {
         const simulation = await openWithRecords(options)
         if (!(await inject(simulation, fault))) continue
-        const followed = await followNext(simulation)
+        const isAtTerminal = (at + Object.keys(SINGLE_FAULT_CLUSTERS).indexOf(name)) % 2 === 0
+        const followed = await followNext(simulation, { isAtTerminal })
         ends.add(followed.end)
         found.push(...describeProblems(fault, simulation, followed))
       }
@@ -72,11 +77,48 @@ describe.each(Object.entries(SINGLE_FAULT_CLUSTERS))(
   },
 )
 
-const followWithSecondFault = async (simulation: Simulation, second: Fault, moment: number) => {
+/** The faults of the first brokers. A test run plays each case on one cluster, in turn, and only at a terminal. */
+const REPAIRABLE_CASES: readonly (readonly (RepairableFault | 'kill')[])[] = [
+  ['read-only-mount', 'read-only-mount'],
+  ['kill', 'read-only-mount', 'kill'],
+  ['kill', 'kill', 'read-only-mount'],
+  ['bad-keystore', 'read-only-mount'],
+  ['disk-full', 'read-only-mount'],
+  ['read-only', 'bad-keystore'],
+]
+const REPAIRABLE_CLUSTERS = ['ZooKeeper', 'KRaft', 'combined nodes']
+
+it.each(
+  REPAIRABLE_CASES.flatMap((faults, row) =>
+    REPAIRABLE_CLUSTERS.filter((_, column) => EVERY_NTH === 1 || row % REPAIRABLE_CLUSTERS.length === column).flatMap(
+      (cluster) =>
+        (EVERY_NTH === 1 ? [true, false] : [true]).map((isAtTerminal) => ({ faults, cluster, isAtTerminal })),
+    ),
+  ),
+)(
+  'heals $faults on $cluster once the named repairs are made (at a terminal: $isAtTerminal)',
+  async ({ faults, cluster, isAtTerminal }) => {
+    const simulation = await openWithRecords({ ...SINGLE_FAULT_CLUSTERS[cluster], registries: 0 })
+    for (const [at, fault] of faults.entries())
+      if (fault === 'kill') getDisasters(simulation).cutPower([`kafka${at + 1}`])
+      else breakNode(simulation, `kafka${at + 1}`, fault)
+    const repair = (advice: string, reason: string) => repairAsAdvised(simulation, advice, reason)
+    const followed = await followNext(simulation, { isAtTerminal, repair })
+    const story = followed.story.join('\n')
+    expect(describeProblems(cluster, simulation, followed).join('\n')).toBe('')
+    expect(followed.end, story).toBe('healthy')
+    expect(story).toContain('repaired')
+    // The command that follows the last repair must be enough.
+    expect(story.slice(story.lastIndexOf('repaired'))).not.toMatch(/: (refused|stopped|failed|unknown),/)
+  },
+)
+
+const followWithSecondFault = async (simulation: Simulation, second: Fault, moment: number, isAtTerminal = false) => {
   let injected: Promise<boolean> | undefined
-  const followed = await followNext(simulation, (event) => {
+  const meanwhile = (event: RunEvent) => {
     if (MOMENTS[moment]?.(event)) injected ??= inject(simulation, second, 2)
-  })
+  }
+  const followed = await followNext(simulation, { meanwhile, isAtTerminal })
   return {
     isInjected: await injected,
     problems: describeProblems(`${second} at moment ${moment}`, simulation, followed),
@@ -116,15 +158,17 @@ describe.each(Object.entries(CLUSTERS))(
         const found: string[] = []
         for (const [column, second] of faults.entries()) {
           const isDrawn = (shift: number) => (row * 7 + column + shift) % EVERY_NTH === 0
+          const isAtTerminal = row % 2 === 0
           const before = isDrawn(0) ? await openWithRecords(options) : null
           if (before !== null && (await inject(before, first))) {
             await before.clock.sleep(seconds(15))
             if (await inject(before, second))
-              found.push(...describeProblems(`then ${second}`, before, await followNext(before)))
+              found.push(...describeProblems(`then ${second}`, before, await followNext(before, { isAtTerminal })))
           }
           const during = isDrawn(11) ? await openWithRecords(options) : null
           if (during === null || !(await inject(during, first))) continue
-          found.push(...(await followWithSecondFault(during, second, (row + column) % MOMENTS.length)).problems)
+          const moment = (row + column) % MOMENTS.length
+          found.push(...(await followWithSecondFault(during, second, moment, !isAtTerminal)).problems)
         }
         expect(found.join('\n')).toBe('')
       },

@@ -148,6 +148,11 @@ describe('min-isr before a stop', () => {
     [
       'an expired certificate while a killed broker is still in the ISR',
       withKilledBroker(expired, 2),
+      'G1 stop(): *ISR [1,3]*-> bring broker 2 back first',
+    ],
+    [
+      'an expired certificate while the platform restarts a killed broker',
+      changeNode(withKilledBroker(expired, 2), 'kafka2', { restartPolicy: 'always' }),
       'G1 waits stop(): *ISR [1,3]*-> wait until',
     ],
     [

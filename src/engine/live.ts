@@ -21,7 +21,7 @@ import { changesCluster } from './accepted-loss.ts'
 import { type ApprovedAction, approveStep } from './approval.ts'
 import { askAgain, createRepeatRule, createTaskSurvey, noteOnce } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
-import { pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
+import { OutdatedGuardsError, pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
@@ -37,6 +37,7 @@ import {
   withLoginFailure,
   wrapStepError,
 } from './outcome.ts'
+import { watchQuotaWaits } from './quota-waits.ts'
 import { continueIfAllowed } from './step/facts.ts'
 import { listWarningFollowUps } from './step/results.ts'
 import {
@@ -182,7 +183,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
     } catch (error) {
       throwIfInterrupted(context)
       context.sharedSurvey.discard()
-      if (error instanceof RenewedLateError) {
+      if (error instanceof OutdatedGuardsError) {
         // The request was not sent, so the step finds what is left to do, and passes its guards again.
         context.open.delete(key)
         nextAttempt = () => attemptStep(context, step, key)
@@ -422,9 +423,10 @@ const resolveOnce = async (context: RunContext, step: Step, key: string): Promis
     for (const aspect of aspects ?? []) context.askedAspects.add(aspect)
     return timeout.exclude(takeSurvey(aspects, selectWanted))
   }
-  const world = { ...context.world, survey, reportProgress }
+  const unwatched = { ...context.world, survey, reportProgress }
+  const { world, end } = watchQuotaWaits(unwatched, context.deps.interrupt.signal, timeout)
 
-  const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end)
+  const resolution = await raceAbort(step.resolve(world), timeout.signal).finally(timeout.end).finally(end)
   if ('target' in resolution && isWriteStep(step)) await step.precaution?.check(world, step.id)
   return resolution
 }
@@ -519,7 +521,7 @@ const actOnce = async (
   const { signal: limit } = timeout
   const writes = pauseWhileLockExpired(context, timeout)
   const reportProgress = createStepReporter(context, step, key, timeout)
-  const actWorld = {
+  const unwatched = {
     ...world,
     // A probe writes only to kdr's own objects, so it is repeated like a read.
     change: context.answers.watch(writes.ports, step.effect === 'probe' ? 'read' : 'change'),
@@ -529,16 +531,18 @@ const actOnce = async (
     survey: createTaskSurvey(context, reportProgress),
     reportProgress,
   }
+  const { world: actWorld, end } = watchQuotaWaits(unwatched, deps.interrupt.signal, timeout)
 
   try {
     const act = async () => {
       await step.precaution?.run(actWorld, limit)
       return step.act(actWorld, target, limit)
     }
-    const probeResults = await raceAbort(act(), limit).finally(timeout.end).finally(writes.throwIfRefused)
+    const probeResults = await raceAbort(act(), limit).finally(timeout.end).finally(end).finally(writes.throwIfRefused)
     if (probeResults !== undefined) context.surveyMemory.finding = { ...context.surveyMemory.finding, ...probeResults }
   } catch (error) {
-    if (isFatalRunError(error) || error instanceof MissingFieldError || error instanceof RenewedLateError) throw error
+    if (isFatalRunError(error) || error instanceof MissingFieldError || error instanceof OutdatedGuardsError)
+      throw error
     throwIfInterrupted(context)
 
     const progress = await askForOutcome(context, step, (now) => step.done(now, target))

@@ -148,7 +148,7 @@ export const RETRY_WINDOW_MS: Millis = seconds(10)
 /** A process logs the warnings of its start within this time. */
 const START_WARNINGS_MS = minutes(2)
 
-export interface LogTiming {
+interface LogTiming {
   /** When kdr asked for the log. */
   readonly readAt: Instant
   /** When the process started, or null if that is not known. */

@@ -5,16 +5,18 @@ import { joinTruncated, joinTruncatedBy } from '../collections.ts'
 import { advise, joinAdvice, kdr, type Message } from '../model/advice.ts'
 import { toEvidence } from '../model/evidence.ts'
 import { isKnownTrue, type Known } from '../model/known.ts'
+import { formatBoundedLoss } from '../model/loss.ts'
 import { describeSchemaVersion, type SchemaKey } from '../model/schema-registry.ts'
 import { type Diagnosis, isKafkaFailing, type Survey, withDiagnosisReason } from '../model/survey.ts'
 import { plural } from '../units.ts'
 import { evidenceAgainst, failCheck, type GradedOutcome, inconclusiveCheck, passCheck, skipCheck } from './findings.ts'
 import { describeUndecodableTopics } from './schema-ids.ts'
 
-/** Both sides of a loss. A number is null if kdr could not count it. */
+/** How many records only the backup has, and how many only the cluster. A number is null if kdr could not count it. */
 interface LossCounts {
-  /** The most records that only the backup has. */
+  /** The most records that only the backup has. With `isMinimum`, the size of the loss is unknown, and these are sure. */
   readonly records: number | null
+  readonly isMinimum?: true
   /** About how many records clients have written since that backup. */
   readonly newRecords: number | null
 }
@@ -43,9 +45,11 @@ export interface ClusterReset extends LossCounts {
 export interface SmallLoss extends LossCounts {
   /** The last backup before the newest loss. */
   readonly backup: string
-  /** The last backup before each other loss. */
-  readonly earlierBackups: readonly string[]
+  /** The last backup before each loss, newest first, with the topics to restore from it. */
+  readonly sources: readonly { readonly backup: string; readonly topics: readonly string[] }[]
   readonly topics: readonly string[]
+  /** Other topics that the same events may have hit. */
+  readonly suspected: readonly string[]
   readonly records: number
 }
 
@@ -84,15 +88,20 @@ export const describeReset = ({ source, formerClusterId, topics, logs, lacks }: 
   return `the cluster may have lost its data: ${source} has ${some}, and ${ids}`
 }
 
-export const describeSmallLoss = ({ backup, topics, records }: SmallLoss): Message =>
-  advise`up to ${plural(records, 'backed-up record')} of ${joinTruncated(topics, 3)}; for details:
-    ${kdr('assess', '--against', backup)}`
+/** `kdr assess` compares only offsets and epochs, so it has no details of a loss of unknown size. */
+export const describeSmallLoss = ({ backup, topics, suspected, records, isMinimum }: SmallLoss): Message => {
+  const lost = `${formatBoundedLoss(records, isMinimum, 'backed-up record')} of ${joinTruncated(topics, 3)}`
+  if (!isMinimum) return advise`${lost}; for details: ${kdr('assess', '--against', backup)}`
+  const others = suspected.length === 0 ? '' : `, and perhaps those of ${joinTruncated(suspected, 3)}`
+  return `${lost}${others}; the exact number is unknown, and the last backup before the loss is ${backup}`
+}
 
 export const formatAccessRestore = (backup: string): Message =>
   kdr('backup', 'restore', backup, 'metadata', '--exclude-topic', '*')
 
-const describeBothSides = ({ records, newRecords }: LossCounts): string => {
-  const lost = records === null ? 'records that kdr could not count' : `up to ${plural(records, 'lost record')}`
+const describeBothSides = ({ records, isMinimum, newRecords }: LossCounts): string => {
+  const lost =
+    records === null ? 'records that kdr could not count' : formatBoundedLoss(records, isMinimum, 'lost record')
   if (newRecords === null) return `the store has ${lost}, and kdr could not count the cluster's newer records`
   const written = newRecords === 0 ? 'no newer records yet' : `about ${plural(newRecords, 'newer record')}`
   return `the store has ${lost}, and the cluster has ${written}`
@@ -102,17 +111,22 @@ const describeBothSides = ({ records, newRecords }: LossCounts): string => {
 const MAX_ADVISED_TOPICS = 5
 
 /** Old and new records share the offsets of a shortened log, so kdr can only restore the old ones beside it. */
-const formatRestoreToNewTopics = (backup: string, topics: readonly string[] = []): Message => {
+const formatRestoreToNewTopics = (backup: string, topics: readonly string[] = [], prefix = 'restored.'): Message => {
   const selection = topics.length > MAX_ADVISED_TOPICS ? [] : topics.flatMap((topic) => ['--topic', topic])
-  return kdr('backup', 'restore', backup, 'all', ...selection, '--no-groups', '--topic-prefix', 'restored.')
+  return kdr('backup', 'restore', backup, 'all', ...selection, '--no-groups', '--topic-prefix', prefix)
 }
 
+/** The screen has room for this many restores. */
+const MAX_ADVISED_RESTORES = 3
+
 const adviseOnSmallLoss = (loss: SmallLoss): Message => {
-  const { backup, earlierBackups, topics } = loss
-  const earlier =
-    earlierBackups.length === 0 ? '' : ` Repeat that with another prefix for ${joinTruncated(earlierBackups, 3)}.`
+  const restores = loss.sources
+    .slice(0, MAX_ADVISED_RESTORES)
+    .map(({ backup, topics }, at) => formatRestoreToNewTopics(backup, topics, `restored${at === 0 ? '' : at + 1}.`))
+  const rest = loss.sources.slice(MAX_ADVISED_RESTORES).map(({ backup }) => backup)
+  const earlier = rest.length === 0 ? '' : ` Repeat that with another prefix for ${joinTruncated(rest, 3)}.`
   return advise`${describeBothSides(loss)}. To keep both, restore into new topics:
-    ${formatRestoreToNewTopics(backup, topics)}.${earlier} Afterwards, or to give up the lost records:
+    ${joinAdvice(restores, '. Then: ')}.${earlier} Afterwards, or to give up the lost records:
     ${kdr('assess', '--accept-reset')}`
 }
 

@@ -162,3 +162,7 @@ export const formatLostRecords = ({ kind, records }: Loss): string | null =>
 /** Returns the words that follow the figure of a loss, if it may leave out writes with acks=1. */
 export const formatAcksLimit = ({ onlyAcksAll }: Pick<Loss, 'onlyAcksAll'>): string =>
   onlyAcksAll ? ' with acks=all; writes with acks=1 to a cut-off broker may be lost' : ''
+
+/** Returns `up to 3 lost records` only if that limit is proven. */
+export const formatBoundedLoss = (records: number, isMinimum: boolean | undefined, noun: string): string =>
+  `${isMinimum ? 'at least' : 'up to'} ${plural(records, noun)}`

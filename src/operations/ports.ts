@@ -3,6 +3,7 @@
 
 import type { BackupCandidate, BackupCriteria } from '../backup/choose/candidates.ts'
 import type { ArchiveEncrypter, ArchiveKeyring } from '../backup/format/encryption.ts'
+import type { TopicLoad } from '../backup/resets/loaded-topics.ts'
 import type { RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import type { EventSink, RunEvent } from '../engine/events.ts'
@@ -135,7 +136,7 @@ export interface OperationPorts extends DiagnosisPorts {
     pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>,
   ): Promise<PlatformLocation | undefined>
   /** Tells other machines if a restore has brought back the last topics that a reset had taken. */
-  noteTopicRestore(world: World, where: string): ReturnType<TopicRestoreNoter>
+  noteTopicRestore(world: World, where: string, loaded: TopicLoad): ReturnType<TopicRestoreNoter>
   /** Saves the schemas of a backup in a file, where a resumed run finds them again. */
   saveBackupSchemas(world: World, backup: string): Promise<RecoveryOptions['schemas']>
   exists(path: string): boolean

@@ -110,7 +110,7 @@ const CASES: readonly Case[] = [
     alert: 'KafkaRecordsLost',
     source: 'kdr',
     series: { [`kdr_protect_lost_records{${OWN}}`]: '0x4 9x9 0x20' },
-    ...{ fires: 8, quiet: 18, summary: 'Kafka has lost up to 9 records that only a backup still has' },
+    ...{ fires: 8, quiet: 18, summary: 'Kafka has lost records that only a backup still has; kdr has counted 9' },
   },
   {
     alert: 'KafkaUnprotected',

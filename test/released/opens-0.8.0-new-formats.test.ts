@@ -10,8 +10,8 @@ import { join } from 'node:path'
 import { afterAll, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import { createFileRunStore } from '../../src/adapters/system/run-store.ts'
+import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { findLossHolds } from '../../src/backup/prune/lost-records.ts'
-import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { getRestoredUntil, readAllNotes } from '../../src/backup/resets/notes.ts'
 import { findRestorableMoment } from '../../src/backup/restorable-moment.ts'
 import { resolveObjectives } from '../../src/config/objectives.ts'
@@ -31,13 +31,13 @@ it.each([
   ['to-time', 'full_backup_20270102_183204'],
 ])('holds the chain with the missing records of %s, and sees no reset', async (name, backup) => {
   const store = openStore(name)
-  const { backups } = await scanBackupStore(store, NO_ABORT)
+  const { backups } = await readStoreInventory(store, NO_ABORT)
   expect(await findLossHolds(store, backups, NO_ABORT)).toMatchObject([{ backup, isOpenReset: false }])
 })
 
 it('holds the newer backup that a restore could not search for', async () => {
   const store = openStore('unsearched')
-  const { backups } = await scanBackupStore(store, NO_ABORT)
+  const { backups } = await readStoreInventory(store, NO_ABORT)
   expect(await findLossHolds(store, backups, NO_ABORT)).toMatchObject([
     { backup: 'full_backup_20270103_012201', why: expect.stringContaining('may have newer records') },
   ])

@@ -11,10 +11,10 @@ import { KdrError } from '../../errors.ts'
 import type { Known } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { formatDuration, minutes, parseInstant } from '../../units.ts'
 import { listParentCandidates, type ParentCandidate, type ParentSearch } from '../choose/parents.ts'
+import { compareLogs, type EarlierLog } from '../continuation/compare-logs.ts'
 import {
   type ArchiveManifest,
   type BackupChainLink,
@@ -37,14 +37,8 @@ import {
   planIncrementalReads,
 } from './incremental.ts'
 import { findTopicsToSkip, skipPartitions, skipTopics } from './loading-topics.ts'
-import {
-  type CreateBackupOptions,
-  type CreateBackupPorts,
-  PARTITIONS_PER_EPOCH_REQUEST,
-  TOPICS_PER_CONFIG_REQUEST,
-} from './options.ts'
+import { type CreateBackupOptions, type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import { hasEveryOffset, isOffsetReadable } from './probe-log.ts'
-import { findRegrownLogs } from './regrown-logs.ts'
 
 export interface BackupTypeChoice {
   readonly type: 'full' | 'incremental'
@@ -79,27 +73,38 @@ interface ParentComparison {
 }
 
 /**
- * Yields the leader epoch in which the parent ended, for each log that may continue the parent's records. A recreated
- * or shorter log does not, and its leader may never have had that epoch.
+ * Compares the logs that still have their topic ids with the parent. A rollback restarts its node, so kdr protect
+ * fetches a log's last batch again only after it has connected again.
  */
-function* listParentEpochs({
-  parent,
-  plans,
-}: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
-  const findInParent = createPartitionFinder(parent.partitions)
-  for (const { topic, topicId, partition, highWatermark, problem } of plans) {
-    const before = findInParent({ topic, partition })
-    if (before?.topicId === topicId && before.end !== '0' && problem === null && highWatermark >= BigInt(before.end))
-      yield { topic, partition, epoch: before.leaderEpoch }
-  }
-}
+const compareWithParent = async (
+  ports: CreateBackupPorts,
+  { manifest, chain }: ParentCandidate,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+) => {
+  const { cache } = ports
+  const key = `${manifest.chain.id} ${ports.backup.countConnections?.()}`
+  const due = cache?.comparedLogs?.key === key ? cache.comparedLogs.unsettled : null
+  const isDue = (log: EarlierLog | PartitionReadPlan) => due === null || (due.size > 0 && due.has(formatPartition(log)))
 
-/** Asks each leader where the leader epoch of the parent backup ended. That shows whether the log was truncated. */
-const readParentEpochEnds = async ({ kafka }: CreateBackupPorts, comparison: ParentComparison, signal: AbortSignal) => {
-  const ends = new Map<string, Known<bigint>>()
-  for (const rows of inChunks(listParentEpochs(comparison), PARTITIONS_PER_EPOCH_REQUEST))
-    for (const answer of await kafka.endOfEpoch(rows, signal)) ends.set(formatPartition(answer), answer.endOffset)
-  return ends
+  const findInParent = createPartitionFinder(manifest.partitions)
+  const [logs, unsettled] = [[] as EarlierLog[], new Set<string>()]
+  for (const plan of plans) {
+    const { topic, partition, topicId, logStart, highWatermark, leaderEpoch, problem } = plan
+    const before = findInParent(plan)
+    if (problem !== null && isDue(plan)) unsettled.add(formatPartition(plan))
+    if (problem !== null || before?.topicId !== topicId || topicId === null) continue
+    // Expired records are gone from the topic as well, so they are no reason to begin it again.
+    const [end, epoch] = [BigInt(before.end), before.leaderEpoch]
+    if (end > 0n && logStart <= end)
+      logs.push({ topic, partition, topicId, logStart, end, epoch, now: { highWatermark, leaderEpoch } })
+  }
+
+  const compared = await compareLogs(ports, logs, { manifest, chain, isDue }, signal)
+  // A log with a loss stays unsettled too, because this backup may still fail.
+  for (const log of logs) if (compared.get(log)?.kind !== 'continues') unsettled.add(formatPartition(log))
+  if (cache !== undefined) cache.comparedLogs = { key, unsettled }
+  return compared
 }
 
 /**
@@ -203,11 +208,15 @@ const checkParent = async (
 ): Promise<CheckedParent> => {
   const parent = candidate.manifest
   const wanted = skipTopics(source.plans, await findTopicsToSkip(ports, parent, source, signal))
-  const { regrown, unanswered } = await findRegrownLogs(ports, candidate, wanted, signal)
-  const isUncompared = (plan: PartitionReadPlan) => plan.problem === null && unanswered.has(formatPartition(plan))
-  const plans = unanswered.size === 0 ? wanted : skipPartitions(wanted, isUncompared, 'its leader did not answer')
+  const logs = await compareWithParent(ports, candidate, wanted, signal)
+  const unread = new Set([...logs.values()].flatMap((log) => (log.kind === 'unread' ? log.part : [])))
+  // The backup must read nothing of such a log: a new last batch would hide a rollback from every later comparison.
+  const isUncompared = (plan: PartitionReadPlan) => {
+    const log = logs.get(plan)
+    return log?.kind === 'unread' && log.part === 'records'
+  }
+  const plans = unread.has('records') ? skipPartitions(wanted, isUncompared, 'its leader did not answer') : wanted
   const comparison = { parent, plans }
-  const epochEnds = await readParentEpochEnds(ports, comparison, signal)
   const compactionConfigs = await readCompactionConfigs(ports, comparison, signal)
   const unreadable =
     parent.status === 'complete' ? NO_PARTITIONS : await findUnreadablePartitions(ports, comparison, signal)
@@ -216,8 +225,7 @@ const checkParent = async (
   const facts = {
     present,
     plans,
-    epochEnds,
-    regrown,
+    logs,
     compactionConfigs,
     now,
     continuous,
@@ -235,11 +243,8 @@ const checkParent = async (
 
   const [restart] = verdict.restarts
   const mayWait = continuous && Math.abs(now - parseInstant(parent.backup_date)) < MAX_DOUBT_MS
-  if (
-    restart !== undefined &&
-    mayWait &&
-    [...epochEnds.values(), ...compactionConfigs.values()].some((one) => !one.known)
-  )
+  const lacksAnswer = unread.has('epoch') || [...compactionConfigs.values()].some((one) => !one.known)
+  if (restart !== undefined && mayWait && lacksAnswer)
     throw new KdrError(`kdr cannot continue ${parent.name} yet: ${restart.why}`, {
       code: 'parent-unknown',
       exit: 'unknown',

@@ -9,9 +9,10 @@
 // the backup reads. A postponed gap only says that a partition did not answer, and that the next backup can continue
 // from the same offset.
 import type { Known } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { formatPartition, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { formatDuration, type Instant, minutes, parseInstant } from '../../units.ts'
+import type { LogContinuation } from '../continuation/compare-logs.ts'
 import {
   type ArchiveManifest,
   createNextStartFinder,
@@ -33,10 +34,8 @@ export interface IncrementalFacts {
   /** Every topic of the cluster, also those that the backup leaves out. */
   readonly present: ReadonlySet<string>
   readonly plans: readonly PartitionReadPlan[]
-  /** For each partition, the end of the leader epoch in which the parent backup ended (OffsetForLeaderEpoch). */
-  readonly epochEnds: ReadonlyMap<string, Known<bigint>>
-  /** The partitions whose log has another batch than the chain at the last stored offset. */
-  readonly regrown?: ReadonlySet<string>
+  /** Whether each log continues the parent. Logs without an unexpired record of the parent have no entry. */
+  readonly logs: ReadonlyPartitionMap<LogContinuation>
   /** The compaction settings of topics with records after the parent, by topic. */
   readonly compactionConfigs: ReadonlyMap<string, Known<CompactionConfig>>
   readonly now: Instant
@@ -71,37 +70,27 @@ const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string =
 const describeRecoverableGap = (at: TopicPartition, { from, to }: OffsetGap): string =>
   `the last backup lacks offsets ${from} to ${to} of ${formatPartition(at)}, which the cluster still has`
 
-/**
- * Returns why the partition's log may no longer continue the one that the parent has read, as after a truncation or a
- * recreation of the topic. Returns null if it does continue it.
- */
-const findPartitionBreak = (
-  before: PartitionBackup,
+/** Returns why the topic may be another one than the parent has read, or null if it is the same. */
+const describeOtherTopic = ({ topicId, end }: PartitionBackup, plan: PartitionReadPlan): string | null => {
+  if (topicId === null || plan.topicId === null) return end === '0' ? null : describeMissingTopicId(plan)
+  return topicId === plan.topicId ? null : `${plan.topic} was deleted and recreated since then`
+}
+
+/** Returns why the backup cannot continue this log, or null if it can. Manifests store these words. */
+const describeBreak = (
+  { end, leaderEpoch }: PartitionBackup,
   plan: PartitionReadPlan,
-  { epochEnds, regrown }: IncrementalFacts,
+  log: LogContinuation | undefined,
 ): string | null => {
+  if (log === undefined || log.kind === 'continues' || plan.problem !== null) return null
   const label = formatPartition(plan)
-  const end = BigInt(before.end)
-  if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId)
-    return `${plan.topic} was deleted and recreated since then`
-  if (end > 0n && (before.topicId === null || plan.topicId === null)) return describeMissingTopicId(plan)
-  if (plan.problem !== null) return null
-  if (plan.highWatermark < end)
-    return (
-      `${label} ${TRUNCATED_REASON}: ` +
-      `the last backup ends at offset ${end}, the log now ends at ${plan.highWatermark}`
-    )
-  // Expired records are gone from the topic as well, so they are no reason to begin it again.
-  if (end === 0n || plan.logStart > end) return null
-  const epochEnd = epochEnds.get(label)
-  if (epochEnd === undefined || !epochEnd.known)
-    return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
-  if (epochEnd.value < end)
-    return (
-      `${label} ${TRUNCATED_REASON}: ` +
-      `leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
-    )
-  return regrown?.has(label) ? `${label} ${TRUNCATED_REASON}: it now has other records before offset ${end}` : null
+  if (log.kind === 'unread') return `kdr cannot tell whether ${label} was truncated since then: ${log.why}`
+  const truncated = `${label} ${TRUNCATED_REASON}`
+  if (plan.highWatermark < BigInt(end))
+    return `${truncated}: the last backup ends at offset ${end}, the log now ends at ${plan.highWatermark}`
+  return log.kept < BigInt(end)
+    ? `${truncated}: leader epoch ${leaderEpoch} ends at offset ${log.kept}, the last backup at ${end}`
+    : `${truncated}: it now has other records before offset ${end}`
 }
 
 const MAX_CLOCK_SKEW_MS = minutes(5)
@@ -163,7 +152,7 @@ const findTopicRestarts = (parent: ArchiveManifest, facts: IncrementalFacts): Re
     const { topic } = plan
     const before = isBroken(topic) ? undefined : findInParent(plan)
     if (before === undefined) continue
-    const broken = findPartitionBreak(before, plan, facts)
+    const broken = describeOtherTopic(before, plan) ?? describeBreak(before, plan, facts.logs.get(plan))
     if (broken !== null) restarts.set(topic, { topic, why: broken })
     if (restarts.has(topic)) continue
     const hasFinishedLoading = wasLoading.has(topic) && loading?.has(topic) !== true
@@ -192,6 +181,15 @@ const findLostPosition = (parent: ArchiveManifest, plans: readonly PartitionRead
   return null
 }
 
+/** Whether a log has lost records of the parent, and has grown past its old end again. */
+const hasRegrownLog = (parent: ArchiveManifest, { plans, logs }: IncrementalFacts): boolean => {
+  const findInParent = createPartitionFinder(parent.partitions)
+  return plans.some((plan) => {
+    const kind = logs.get(plan)?.kind
+    return (kind === 'cut' || kind === 'differs') && plan.highWatermark >= BigInt(findInParent(plan)?.end ?? 0)
+  })
+}
+
 export interface IncrementVerdict {
   /** Why the backup has to be full, or null if an incremental one is right. */
   readonly full: string | null
@@ -211,8 +209,8 @@ export const judgeIncrement = (parent: ArchiveManifest, facts: IncrementalFacts)
   const isContinued = (topic: string): boolean => planned.has(topic) && !restarts.has(topic)
   const leftOut = parent.topics.find((topic) => !planned.has(topic) && facts.present.has(topic))
   const [firstRestart] = restarts.values()
-  // Only an incremental backup records that a log has regrown. Without that, the prune would delete the lost records.
-  const staysInChain = parent.topics.some(isContinued) || (facts.regrown?.size ?? 0) > 0
+  // Only an incremental backup records that a log has regrown. The prune needs that if the loss gets no note.
+  const staysInChain = parent.topics.some(isContinued) || hasRegrownLog(parent, facts)
   const full =
     leftOut === undefined
       ? ((staysInChain ? null : firstRestart?.why) ?? findLostPosition(parent, facts.plans))

@@ -262,6 +262,7 @@ export class BackupRounds {
 
     const written = this.#noteWritten(manifest as ArchiveManifest, fingerprint)
     await this.#view.refresh(signal)
+    if (manifest?.restarts?.some(isTruncationRestart)) await this.#resets.checkTruncation(backup.name, signal)
     return written
   }
 

@@ -31,7 +31,7 @@ export interface ClusterFingerprint {
 
 type LogEnd = Pick<PartitionReadPlan, 'topic' | 'partition' | 'topicId' | 'leaderEpoch' | 'highWatermark'>
 
-/** After a new connection, the same offsets may have other records (see create/regrown-logs.ts). */
+/** After a new connection, the same offsets may have other records (see continuation/stored-batches.ts). */
 const createLogsDigest = (clusterId: string | null, backup: KafkaBackupReader) => {
   const hash = createHash('sha256').update(`${clusterId} ${backup.countConnections?.()}`)
   return {

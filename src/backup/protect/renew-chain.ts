@@ -11,6 +11,7 @@ import { decodeGap } from '../format/stored-reasons.ts'
 import { getGeneration } from '../read/chain-ids.ts'
 import { listChain } from '../read/links.ts'
 import { openArchive } from '../read/read-archive.ts'
+import { listBackedUpTopics, measureTruncation } from '../resets/shrunken-logs.ts'
 import { buildProtectBackupName } from '../write/store-lock.ts'
 import { type BackupRounds, backupPostponedError, listReadFailures } from './backup-rounds.ts'
 import { measureCluster } from './lost-cluster.ts'
@@ -45,7 +46,7 @@ export const findRenewalReason = (
 
 /** Returns why the new full backup is worse than the last backup of the old chain, or null if it is not. */
 const findSetback = (full: ArchiveManifest, last: ArchiveManifest): string | null => {
-  // The old chain must see a loss first, because the new full backup would hide it.
+  // A log may also be cut while the full backup runs.
   const [shorter] = listShorterPartitions(last, full)
   if (shorter !== undefined) return `${shorter.topic} has just lost records`
   // A topic that was deleted while the full backup read it counts as lost.
@@ -133,11 +134,23 @@ export class ChainRenewer {
     return this.#status.runningFull !== null || this.#view.listing.backups.some(isSuccessor)
   }
 
+  /** Throws if a log does not continue `last`. The old chain must see a loss first, because a full backup hides it. */
+  async #refuseAfterLoss(last: BackupManifest, manifest: ArchiveManifest, signal: AbortSignal): Promise<void> {
+    const { ports } = this.#setup
+    const { topics } = await ports.backup.topics(null, signal)
+    const stored = { manifest, chain: listChain(last, this.#view.links), due: new Set<string>() }
+    const earlier = { backup: last, topics: listBackedUpTopics(manifest, 'answered'), stored }
+    const [lost] = (await measureTruncation(ports, topics, earlier, signal)).truncation.topics
+    if (lost !== undefined)
+      throw backupPostponedError(`kdr stays with the old chain: ${lost.name} has just lost records`)
+  }
+
   /** Writes the full backup of the new chain. It is discarded if it is worse than `last`, the end of the old chain. */
   async #writeFullBackup(last: BackupManifest, formerClusterId: string | null, signal: AbortSignal): Promise<void> {
     const [{ options, ports }, status] = [this.#setup, this.#status]
     const began = ports.clock.now()
     const { manifest: before } = await openArchive(ports.store, last.name, null, signal)
+    await this.#refuseAfterLoss(last, before, signal)
     const supervisor: BackupSupervisor = {
       approvePlan: async () => buildProtectBackupName('full', ports.clock.now()),
       approveManifest: (full) => {

@@ -1,7 +1,8 @@
 // Decides when kdr protect compares the cluster with its store, and keeps the open losses in its status. A comparison
 // costs many requests, so it needs a reason: the start, a backup by another process, a sign of a loss, or an open loss.
 import { advise, kdr } from '../../model/advice.ts'
-import { type Instant, minutes, plural } from '../../units.ts'
+import { formatBoundedLoss } from '../../model/loss.ts'
+import { type Instant, minutes } from '../../units.ts'
 import { hasElapsed, type ProtectSetup, type ProtectStatus } from './status.ts'
 
 const RECHECK_INTERVAL_MS = minutes(1)
@@ -33,13 +34,22 @@ export class ResetWatch {
     this.#uncompared = hasFailed ? (this.#uncompared ?? lastBackup) : undefined
     if (!found) return
 
-    const { reset, lostRecords } = found
+    const { reset, lostRecords, isMinimum } = found
     const warn = (loss: string) => status.log('warning', advise`${loss}; ${kdr('diagnose')} lists your choices`)
     if (reset !== null && reset !== status.reset) warn(reset)
     if (reset === null && status.reset !== null) status.log('info', 'the reset is settled')
-    if (lostRecords > status.lostRecords) warn(`the cluster has lost up to ${plural(lostRecords, 'backed-up record')}`)
+    if (lostRecords > status.lostRecords)
+      warn(`the cluster has lost ${formatBoundedLoss(lostRecords, isMinimum, 'backed-up record')}`)
     status.reset = reset
     status.lostRecords = lostRecords
+  }
+
+  /**
+   * Compares again after a backup has found a truncation that the last comparison has missed. A backup fetches the last
+   * batch of every log, and its manifest now tells the comparison where to look.
+   */
+  async checkTruncation(backup: string, signal: AbortSignal): Promise<void> {
+    if (this.showsNoReset && this.#status.lostRecords === 0) await this.check(`${backup} shows a truncation`, signal)
   }
 
   /** Repeats the last comparison if it has failed or has found a loss. */

@@ -64,6 +64,8 @@ interface OpenLosses {
   readonly reset: string | null
   /** The records of the losses that are no reset. */
   readonly lostRecords: number
+  /** Set if more may be lost than `lostRecords`. */
+  readonly isMinimum?: boolean
   /** False if kdr could not read every log, and may have missed a loss. */
   readonly isComplete: boolean
 }

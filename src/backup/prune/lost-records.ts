@@ -1,15 +1,18 @@
 // Finds the backups that have records which their cluster has lost. A later backup of the same topic is no copy of
-// those records, so the prune keeps their chains until a restore or the operator's word.
-import { compact, groupBy, joinTruncated } from '../../collections.ts'
+// those records, so the prune keeps their chains until the operator gives the records up, or until a restore has
+// brought them back and a newer backup has them.
+import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { findTruncatedTopics, isNotedAgainst } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
-import { isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
+import { findNotedBackup, isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { isUserTopic, selectStateBackups } from '../resets/states.ts'
+import type { InventoriedBackup } from './inventory.ts'
+import { findUnsavedRestores } from './unsaved-restores.ts'
 
 /** A backup whose chain stays because of a loss. */
 export interface LossHold {
@@ -67,20 +70,17 @@ const holdNewerBackups = (
   }))
 }
 
+type TruncatedTopics = Awaited<ReturnType<typeof findTruncatedTopics>>
+
 /**
- * Finds the truncations between two backups that no note mentions, for example because an older kdr has made those
+ * Holds the truncations between two backups that no note mentions, for example because an older kdr has made those
  * backups. The later backup stays too, because without it the next prune would not see the loss.
  */
-const findUnnotedHolds = async (
-  store: BackupStoreReader,
-  backups: readonly BackupManifest[],
-  notes: readonly ResetNote[],
-  signal: AbortSignal,
-): Promise<readonly LossHold[]> => {
+const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote[]): readonly LossHold[] => {
   const mentions = notes
     .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
     .map((note) => ({ note, topics: new Set((note.truncation ?? note).topics.map(({ name }) => name)) }))
-  const unnoted = (await findTruncatedTopics(store, backups, Number.POSITIVE_INFINITY, signal)).filter((found) => {
+  const unnoted = truncated.filter((found) => {
     const { topic, last, next } = found
     // A note counts only if it is about the longer log. A restore must have brought that log back to its end.
     const covers = (note: ResetNote) =>
@@ -97,26 +97,65 @@ const findUnnotedHolds = async (
   })
 }
 
-/** Lists the holds, those of open resets first. Throws the store's errors: an unread note may be such a reset. */
-export const findLossHolds = async (
-  store: BackupStoreReader,
+/** A cluster without backups here, such as one for a trial, has not taken the place of the old one. */
+const hasBackups = ({ clusterId }: ResetNote, backups: readonly BackupManifest[]): boolean =>
+  backups.some(({ cluster_id }) => cluster_id === clusterId)
+
+/** Lists the holds that these notes call for. `truncated` has, by cluster id, what the backups themselves show. */
+const listHolds = (
+  notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
-  signal: AbortSignal,
-): Promise<readonly LossHold[]> => {
-  const notes = await readAllNotes(store, signal)
-  // A cluster without backups here, such as one for a trial, has not taken the place of the old one.
-  const hasBackups = ({ clusterId }: ResetNote) => backups.some(({ cluster_id }) => cluster_id === clusterId)
+  truncated: ReadonlyMap<string | null, TruncatedTopics>,
+): readonly LossHold[] => {
   const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | [] => {
-    if (loss.note.kind === 'restored') return hasBackups(loss.note) ? holdUnrestoredTopics(loss, notes) : []
+    if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     if (!isOpenReset(loss)) return holdLostRecords(loss.backup.name, topics)
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
     return { backup: loss.backup.name, why, isOpenReset: true, topics: null }
   })
-  holds.push(...notes.filter(hasBackups).flatMap((note) => holdNewerBackups(note, notes, backups)))
-  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id)) {
+  holds.push(...notes.flatMap((note) => (hasBackups(note, backups) ? holdNewerBackups(note, notes, backups) : [])))
+  for (const [id, found] of truncated) {
     const ownNotes = notes.filter(({ clusterId }) => clusterId === id)
-    holds.push(...(await findUnnotedHolds(store, own, ownNotes, signal)))
+    holds.push(...holdUnnotedLosses(found, ownNotes))
   }
-  return holds.sort((one, other) => Number(other.isOpenReset) - Number(one.isOpenReset))
+  return holds
+}
+
+const holdRestoredRecords = (backup: string): LossHold => ({
+  backup,
+  why: 'its records are back in the cluster, but no newer complete backup has them yet',
+  isOpenReset: false,
+  topics: null,
+})
+
+/** Lists the holds, those of open resets first. Throws the store's errors: an unread note may be such a reset. */
+export const findLossHolds = async (
+  store: BackupStoreReader,
+  inventory: readonly InventoriedBackup[],
+  signal: AbortSignal,
+): Promise<readonly LossHold[]> => {
+  const backups = inventory.map(({ backupManifest }) => backupManifest)
+  const notes = await readAllNotes(store, signal)
+  const truncated = new Map<string | null, TruncatedTopics>()
+  for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id))
+    truncated.set(id, await findTruncatedTopics(store, own, Number.POSITIVE_INFINITY, signal))
+  const holds = listHolds(notes, backups, truncated).toSorted((a, b) => Number(b.isOpenReset) - Number(a.isOpenReset))
+
+  // Until a backup follows a restore, its source stays, and so does every backup that would stay without it.
+  const unsaved = await findUnsavedRestores(store, inventory, notes, signal)
+  if (unsaved.size === 0) return holds
+  const sources = [...unsaved].flatMap((note) =>
+    (note.restore ?? note.source) && hasBackups(note, backups) ? (findNotedBackup(backups, note)?.name ?? []) : [],
+  )
+  const saved = notes.filter((note) => !unsaved.has(note))
+  const isHeld = (name: string, among: readonly LossHold[]) => among.some(({ backup }) => backup === name)
+  const released = listHolds(saved, backups, truncated).filter(({ backup }) => !isHeld(backup, holds))
+  // --forget-topic ends some holds, but not the one after a restore.
+  const lasting = holds.filter(({ topics }) => topics === null)
+  const restored = unique([
+    ...sources.filter((name) => !isHeld(name, lasting)),
+    ...released.map(({ backup }) => backup),
+  ])
+  return [...holds, ...restored.map(holdRestoredRecords)]
 }

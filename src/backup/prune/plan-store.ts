@@ -21,7 +21,6 @@ export const planStorePrune = async (
 ): Promise<PrunePlan> => {
   const replaced = await listReplacedArchives(store, { now, inUse: policy.inUse ?? [], cache }, signal)
   const inventory = await readStoreInventory(store, signal, replaced, cache)
-  const backups = inventory.backups.map(({ backupManifest }) => backupManifest)
-  const holds = await findLossHolds(store, backups, signal)
+  const holds = await findLossHolds(store, inventory.backups, signal)
   return planPrune(inventory, { ...policy, holds, leased: await listLeasedArchives(store, now, signal) }, now)
 }

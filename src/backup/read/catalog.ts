@@ -67,7 +67,7 @@ export interface CatalogCache {
    * memory.
    */
   lastOutline: ArchiveOutline | null
-  /** The last result of `findRegrownLogs`. While its key holds, only the unsettled partitions are compared again. */
+  /** The last result of `compareWithParent`. While its key holds, kdr fetches only from the unsettled partitions. */
   comparedLogs?: { readonly key: string; readonly unsettled: ReadonlySet<string> }
 }
 

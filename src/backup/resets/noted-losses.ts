@@ -2,7 +2,7 @@
 // cluster, so the prune and the choice of `latest` reach the same result as the diagnosis. All functions are pure.
 import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
-import { linkBackups } from '../read/links.ts'
+import { findArchiveOrStandIn, findMergedInto, linkBackups } from '../read/links.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote } from './notes.ts'
 import { type EarlierState, selectStateBackups } from './states.ts'
 
@@ -52,14 +52,17 @@ export const isReset = ({ truncation }: Pick<ResetNote, 'truncation'>): boolean 
 /** Finds the last backup before the loss of this note, or the backup of its restore. */
 export const findNotedBackup = (
   backups: readonly BackupManifest[],
-  { truncation, formerClusterId, lastSeenAt, restore }: ResetNote,
-): BackupManifest | undefined =>
-  truncation === undefined
-    ? selectStateBackups(backups).findLast(
-        ({ cluster_id, date }) =>
-          cluster_id === formerClusterId && parseInstant(date) <= (restore?.backedUpAt ?? lastSeenAt),
-      )
-    : linkBackups({ backups, damaged: [] }).findStandIn(truncation.backup)
+  { truncation, source, formerClusterId, lastSeenAt, restore }: ResetNote,
+): BackupManifest | undefined => {
+  const listing = { backups, damaged: [] }
+  if (truncation !== undefined) return linkBackups(listing).findStandIn(truncation.backup)
+  if (source !== undefined)
+    return findArchiveOrStandIn(source, listing, linkBackups(listing)) ?? findMergedInto(source, backups)
+  return selectStateBackups(backups).findLast(
+    ({ cluster_id, date }) =>
+      cluster_id === formerClusterId && parseInstant(date) <= (restore?.backedUpAt ?? lastSeenAt),
+  )
+}
 
 /** Lists the topics that the restore of this note has left short, or left for later. */
 export const listLeftTopics = ({ lacking = [], restore }: ResetNote): readonly string[] => [

@@ -26,6 +26,12 @@ const shrunkenTopicSchema = v.object({
   isEmptied: v.boolean(),
   /** How many records it had at the backup, and how many of those are surely gone. Notes of kdr 0.7.0 lack this. */
   records: v.optional(v.object({ had: v.number(), gone: v.number() })),
+  /** Set if `lost` is proven. Notes of kdr 0.8.0 and older have neither this nor `atLeast`, and count as proven. */
+  isExact: v.optional(v.literal(true)),
+  /** Set if the size of the loss is unknown: so many records are gone, and maybe more. */
+  atLeast: v.optional(v.number()),
+  /** Set if a log has other records at backed-up offsets. `records.gone` does not count those. */
+  differs: v.optional(v.literal(true)),
 })
 
 export type ShrunkenTopic = v.InferOutput<typeof shrunkenTopicSchema>
@@ -43,8 +49,9 @@ const noteSchema = v.object({
    * - `truncated`: topics have kept their ids, but have shrunk.
    * - `closed`: the loss of one note is settled.
    * - `seen`: the cluster had these topics beside those of a backup with --topic.
+   * - `loaded`: a restore has written these topics. It settles no loss by itself. kdr 0.8.0 ignores it.
    */
-  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen']),
+  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen', 'loaded']),
   at: v.number(),
   /** The user, or the run of the restore. */
   by: v.string(),
@@ -53,8 +60,20 @@ const noteSchema = v.object({
   formerClusterId: v.nullable(v.string()),
   /** The ids after the reset. A restore counts only while one of these topics exists. */
   clusterId: v.nullable(v.string()),
-  /** A restore adds `end`, the sum of the end offsets up to which it has loaded the topic. */
-  topics: v.array(v.object({ name: v.string(), id: v.nullable(v.string()), end: v.optional(v.number()) })),
+  topics: v.array(
+    v.object({
+      name: v.string(),
+      id: v.nullable(v.string()),
+      /** The sum of the end offsets up to which a restore has loaded the topic. */
+      end: v.optional(v.number()),
+      /** For each loaded partition: its number, its first offset, its end offset, and its leader epoch. */
+      logs: v.optional(v.array(v.tuple([v.number(), v.number(), v.number(), v.number()]))),
+    }),
+  ),
+  /** The backup from which the topics of a `loaded` note come. */
+  source: v.optional(v.string()),
+  /** When the restore has finished, if another command has written its note later. */
+  restoredAt: v.optional(v.number()),
   /** Set if the restore itself wrote the note. */
   restore: v.optional(
     v.object({
@@ -71,10 +90,20 @@ const noteSchema = v.object({
   ),
   /** The topics that lack records of the backup although the restore has finished. */
   lacking: v.optional(v.array(v.string())),
-  /** `backup` has the lost records. It has `filled` topics with records. */
-  truncation: v.optional(v.object({ backup: v.string(), filled: v.number(), topics: v.array(shrunkenTopicSchema) })),
-  /** Names the settled note by its time. */
-  closes: v.optional(v.object({ at: v.number(), why: v.picklist(CLOSING_REASONS) })),
+  truncation: v.optional(
+    v.object({
+      /** The backup with the lost records. It has `filled` topics with records. */
+      backup: v.string(),
+      filled: v.number(),
+      topics: v.array(shrunkenTopicSchema),
+      /** Other topics that the same event may have hit: they are gone, or kdr could not compare their records. */
+      suspected: v.optional(v.array(v.string())),
+    }),
+  ),
+  /** Names the settled note by its time. `isAfterBackup` is set if kdr has seen that right after a backup. */
+  closes: v.optional(
+    v.object({ at: v.number(), why: v.picklist(CLOSING_REASONS), isAfterBackup: v.optional(v.literal(true)) }),
+  ),
 })
 
 export type ResetNote = Omit<v.InferOutput<typeof noteSchema>, 'schema'>

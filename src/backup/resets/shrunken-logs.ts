@@ -1,26 +1,32 @@
-// Asks the leaders which topics have kept their ids, but no longer reach as far as a backup or a restore did. Retention
-// moves only the start of a log, and compaction neither end, so a lower end always means that records are gone.
-import { groupBy, inChunks, sumBy } from '../../collections.ts'
-import type { Known } from '../../model/known.ts'
+// Counts by topic the records that logs have lost under their old ids since a backup or a restore. `compareLogs` judges
+// each log. This file confirms its verdicts by a second read, and weighs them.
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { formatPartition, type PartitionTable } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
-import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from '../create/options.ts'
-import { type ArchiveManifest, type BackupManifest, isPostponedGap, type PartitionBackup } from '../format/manifest.ts'
+import { seconds } from '../../units.ts'
+import { compareLogs, type EarlierLog, type LogContinuation, type LogPorts } from '../continuation/compare-logs.ts'
+import type { StoredLogs } from '../continuation/stored-batches.ts'
+import {
+  type ArchiveManifest,
+  type BackupManifest,
+  isExpiredGap,
+  isPostponedGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getOriginal } from '../read/links.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { countRecordsBetween } from './count-records.ts'
-import type { RestoreNote, ShrunkenTopic } from './notes.ts'
+import type { ResetNote, ShrunkenTopic } from './notes.ts'
 import { PARTITIONS_PER_TOPIC } from './records.ts'
 import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
 
-export type LeaderPorts = Pick<CreateBackupPorts, 'kafka' | 'backup' | 'clock'>
+export type LeaderPorts = Omit<LogPorts, 'store'>
 
-/** The offsets that one log had. Of a restored topic, kdr knows only the sum, so one extent has all its logs. */
+/** The offsets that one log had. Of a topic that kdr 0.8.0 has restored, one extent has the sum of all logs. */
 interface EarlierExtent {
   /** `epoch` is the leader epoch of that time, or -1 if it is not known. */
-  readonly logs: readonly (TopicPartition & { readonly epoch: number })[]
+  readonly logs: readonly { readonly partition: number; readonly epoch: number }[]
   readonly start: number
   readonly end: number
 }
@@ -35,14 +41,22 @@ interface EarlierTopic {
 export interface EarlierLogs {
   readonly backup: BackupManifest
   readonly topics: readonly EarlierTopic[]
+  /** The number of topics with records, if the cluster had more than `topics`. */
+  readonly filled?: number
   /** Set if a restore has written these logs. Their offsets may then differ from those of the backup. */
   readonly isRestored?: true
+  /** With the backup's chain, kdr compares the records too. It fetches the last batches of the `due` topics. */
+  readonly stored?: StoredLogs & { readonly due: 'all' | ReadonlySet<string> }
 }
 
 const isPostponed = ({ gaps }: PartitionBackup): boolean => gaps.some(isPostponedGap)
 
 /** Of a log that did not answer, a backup knows only the earlier end. */
 const getLogStart = (row: PartitionBackup): number => (isPostponed(row) ? 0 : Number(row.logStart))
+
+/** A gap in a read may mean that the leader changed meanwhile. The epoch then says nothing about the end. */
+const getLeaderEpoch = ({ gaps, leaderEpoch }: PartitionBackup): number =>
+  gaps.every((gap) => isPostponedGap(gap) || isExpiredGap(gap)) ? leaderEpoch : -1
 
 /**
  * Lists the topics of the users that had records at the time of this backup. A caller that also compares the last
@@ -60,8 +74,7 @@ export const listBackedUpTopics = (
       name,
       id: rows[0]?.topicId ?? null,
       extents: rows.filter(isCompared).map((row) => ({
-        // A gap in a read may mean that the leader changed meanwhile. The epoch then says nothing about the end.
-        logs: [{ topic: name, partition: row.partition, epoch: row.gaps.every(isPostponedGap) ? row.leaderEpoch : -1 }],
+        logs: [{ partition: row.partition, epoch: getLeaderEpoch(row) }],
         start: getLogStart(row),
         end: Number(row.end),
       })),
@@ -69,98 +82,166 @@ export const listBackedUpTopics = (
   ).filter(({ name }) => isUserTopic(name))
 }
 
-export const listLoadedTopics = ({ topics }: RestoreNote, table: PartitionTable): readonly EarlierTopic[] => {
+/** Lists the topics into which the restore of this note has written records. */
+export const listLoadedTopics = ({ topics }: ResetNote, table: PartitionTable): readonly EarlierTopic[] => {
   const all = Array.from(table.rows(), ({ topic, partition }) => ({ topic, partition, epoch: -1 }))
-  const logs = groupBy(all, ({ topic }) => topic)
-  return topics.flatMap(({ name, id, end = 0 }) =>
-    end === 0 ? [] : { name, id, extents: [{ logs: logs.get(name) ?? [], start: 0, end }] },
-  )
-}
-
-/**
- * Reads up to which offset each log can still have its earlier records. That is the end of the earlier leader epoch,
- * which stays when clients write past the old end (KIP-101). Without that answer, it is the high watermark.
- */
-const readKeptEnds = async ({ kafka }: LeaderPorts, logs: EarlierExtent['logs'], signal: AbortSignal) => {
-  const ends = new Map<TopicPartition | undefined, Known<bigint>>()
-  const withEpoch = logs.filter(({ epoch }) => epoch >= 0)
-  for (const chunk of inChunks(withEpoch, PARTITIONS_PER_EPOCH_REQUEST))
-    for (const [at, { endOffset }] of (await kafka.endOfEpoch(chunk, signal)).entries()) ends.set(chunk[at], endOffset)
-
-  const unanswered = logs.filter((log) => ends.get(log)?.known !== true)
-  for (const chunk of inChunks(unanswered, PARTITIONS_PER_EPOCH_REQUEST))
-    for (const [at, { offset }] of (await kafka.offsets({ kind: 'high-watermark' }, chunk, signal)).entries())
-      ends.set(chunk[at], offset)
-  return ends
-}
-
-/** A topic as the leaders have it now. Of each extent, only the offsets before `kept` are left. */
-interface ComparedTopic extends EarlierTopic {
-  readonly extents: readonly (EarlierExtent & { readonly kept: number })[]
-  readonly unread: readonly string[]
-}
-
-const hasShrunk = ({ extents }: ComparedTopic): boolean => extents.some(({ kept, end }) => kept < end)
-
-/** Returns the topics that have shrunk, or that have a log whose end kdr could not read. */
-const listSuspects = async (ports: LeaderPorts, topics: readonly EarlierTopic[], signal: AbortSignal) => {
-  const allLogs = topics.flatMap(({ extents }) => extents.flatMap(({ logs }) => logs))
-  const ends = await readKeptEnds(ports, allLogs, signal)
-  const compared = topics.map((topic): ComparedTopic => {
-    const unread: string[] = []
-    const getEnd = (log: TopicPartition): number => {
-      const end = ends.get(log)
-      if (end?.known) return Number(end.value)
-      unread.push(`the log end offset of ${formatPartition(log)} could not be read: ${end?.why ?? 'no answer'}`)
-      return Number.POSITIVE_INFINITY
-    }
-    const extents = topic.extents.map((extent) => ({ ...extent, kept: sumBy(extent.logs, getEnd) }))
-    return { ...topic, extents, unread }
+  const present = groupBy(all, ({ topic }) => topic)
+  return topics.flatMap(({ name, id, end = 0, logs }) => {
+    const whole = { logs: present.get(name) ?? [], start: 0, end }
+    const extents = logs?.map(([partition, start, end, epoch]) => ({ logs: [{ partition, epoch }], start, end }))
+    const filled = (extents ?? [whole]).filter((extent) => extent.end > extent.start)
+    return filled.length === 0 ? [] : { name, id, extents: filled }
   })
-  return compared.filter((topic) => hasShrunk(topic) || topic.unread.length > 0)
 }
+
+/** An extent with the verdicts on its logs, in their order. */
+type ComparedExtent = EarlierExtent & { readonly verdicts: readonly LogContinuation[] }
+
+interface ComparedTopic extends EarlierTopic {
+  readonly extents: readonly ComparedExtent[]
+}
+
+/** Returns the offset up to which the ends and epochs of the logs reach. */
+const getKeptEnd = ({ verdicts, end }: ComparedExtent): number =>
+  sumBy(verdicts, (log) => (log.kind === 'cut' || log.kind === 'differs' ? Number(log.kept) : end))
+
+const listVerdicts = ({ extents }: ComparedTopic) => extents.flatMap(({ verdicts }) => verdicts)
+const hasOtherRecords = (topic: ComparedTopic): boolean => listVerdicts(topic).some(({ kind }) => kind === 'differs')
+const hasShrunk = (topic: ComparedTopic): boolean =>
+  hasOtherRecords(topic) || topic.extents.some((extent) => getKeptEnd(extent) < extent.end)
+
+/** Says which logs kdr could not read. A leader that only knows no such epoch has still shown its end offset. */
+const listUnread = ({ name, extents }: ComparedTopic): readonly string[] =>
+  extents.flatMap(({ logs, verdicts }) =>
+    logs.flatMap(({ partition }, at) => {
+      const log = verdicts[at]
+      if (log?.kind !== 'unread' || log.part === 'epoch') return []
+      const what = log.part === 'end' ? 'log end offset' : 'last backed-up record'
+      return `the ${what} of ${formatPartition({ topic: name, partition })} could not be read: ${log.why}`
+    }),
+  )
+
+/** The comparison must end within the time of a diagnosis, however many logs the cluster has. */
+const FETCH_TIME_LIMIT_MS = seconds(2)
+
+const readTopics = async (
+  ports: LogPorts,
+  topics: readonly EarlierTopic[],
+  stored: EarlierLogs['stored'],
+  signal: AbortSignal,
+): Promise<readonly ComparedTopic[]> => {
+  const all = topics.flatMap(({ name: topic, id: topicId, extents }) =>
+    extents.flatMap(({ logs, start, end }) =>
+      logs.map(
+        ({ partition, epoch }): EarlierLog => ({
+          topic,
+          partition,
+          topicId,
+          logStart: BigInt(start),
+          end: BigInt(end),
+          epoch: epoch < 0 ? null : epoch,
+        }),
+      ),
+    ),
+  )
+  const comparison = stored && {
+    ...stored,
+    isDue: ({ topic }: EarlierLog) => stored.due === 'all' || stored.due.has(topic),
+    search: { timeLimit: FETCH_TIME_LIMIT_MS },
+  }
+  const compared = await compareLogs(ports, all, comparison, signal)
+  return topics.map((topic) => ({
+    ...topic,
+    extents: topic.extents.map((extent) => ({
+      ...extent,
+      verdicts: extent.logs.flatMap(({ partition }) => compared.get({ topic: topic.name, partition }) ?? []),
+    })),
+  }))
+}
+
+/** Only a rollback of the cluster's metadata takes a partition from a topic. */
+const REMOVED_LOG: LogContinuation = { kind: 'cut', kept: 0n, isExact: true, mayRepeatEpochs: true }
+
+const markRemovedLogs = (topic: ComparedTopic, partitions = Number.POSITIVE_INFINITY): ComparedTopic => ({
+  ...topic,
+  extents: topic.extents.map((extent) => ({
+    ...extent,
+    verdicts: extent.verdicts.map((log, at) =>
+      log.kind === 'unread' && (extent.logs[at]?.partition ?? 0) >= partitions ? REMOVED_LOG : log,
+    ),
+  })),
+})
 
 /** A new leader needs a moment until its high watermark is current. */
 const SECOND_READ_DELAY_MS = 250
 
-/** Compares the topics that still have their earlier ids. Only a second read confirms a loss. */
+/**
+ * Compares the topics that still have their earlier ids. Only a second read confirms that a log is too short. After a
+ * loss, that read compares the records of all topics, because the same event may have hit the `others` too.
+ */
 const confirmSuspects = async (
-  ports: LeaderPorts,
-  present: ClusterIds['topics'],
-  earlier: readonly EarlierTopic[],
+  ports: LogPorts,
+  ids: ReadonlyMap<string, string | null>,
+  same: readonly EarlierTopic[],
+  stored: EarlierLogs['stored'],
   signal: AbortSignal,
-): Promise<readonly ComparedTopic[]> => {
-  const ids = new Map(present.map(({ name, id }) => [name, id]))
-  // An upgrade gives old topics their first ids.
-  const same = earlier.filter(({ name, id }) => ids.has(name) && (id === null || ids.get(name) === id))
-  const suspects = await listSuspects(ports, same, signal)
-  if (suspects.length === 0) return []
+): Promise<Record<'suspects' | 'others', readonly ComparedTopic[]>> => {
+  const first = await readTopics(ports, same, stored, signal)
+  const suspects = first.filter((topic) => hasShrunk(topic) || listUnread(topic).length > 0)
+  if (suspects.length === 0) return { suspects, others: [] }
 
   await ports.clock.sleep(SECOND_READ_DELAY_MS, signal)
-  const second = await listSuspects(ports, suspects, signal)
+  const earlierReads = new Map(suspects.map((topic) => [topic.name, topic]))
+  const isWide = stored !== undefined && suspects.some(hasShrunk)
+  const rest = first.filter(({ name }) => !earlierReads.has(name))
+  const again = isWide ? [...suspects, ...rest] : suspects
+  const second = (await readTopics(ports, again, isWide ? { ...stored, due: 'all' } : stored, signal)).map((topic) => {
+    // The second read may have had no time for a fetch that the first one has made.
+    const earlier = earlierReads.get(topic.name)
+    return earlier !== undefined && hasOtherRecords(earlier) && !hasOtherRecords(topic) ? earlier : topic
+  })
+  const isSuspect = (topic: ComparedTopic) => earlierReads.has(topic.name) || hasOtherRecords(topic)
+
   // Leaders answer by the topic's name, and the topic may have been deleted or recreated meanwhile.
-  const names = suspects.map(({ name }) => name)
+  const names = second.filter(isSuspect).map(({ name }) => name)
   const { topics, missing } = await ports.backup.topics(names, signal)
   const replaced = new Set([
     ...topics.flatMap(({ name, id }) => (id === ids.get(name) ? [] : name)),
     ...missing.flatMap(({ topic, error }) => (error === 'UNKNOWN_TOPIC_OR_PARTITION' ? topic : [])),
   ])
-  return second.filter(({ name }) => !replaced.has(name))
+  const counts = new Map(topics.map(({ name, partitions }) => [name, partitions.length]))
+  return {
+    suspects: second
+      .filter((topic) => isSuspect(topic) && !replaced.has(topic.name))
+      .map((topic) => markRemovedLogs(topic, counts.get(topic.name))),
+    others: isWide ? second.filter((topic) => !isSuspect(topic)) : rest,
+  }
 }
 
+const hasUnknownSize = (log: LogContinuation): boolean => log.kind === 'differs' || (log.kind === 'cut' && !log.isExact)
+
 /** Compaction and transactions leave offsets without records, so offsets count only if the backup shows no records. */
-const weighTopic = ({ name, id, extents }: ComparedTopic, stored: readonly StoredPartition[]): ShrunkenTopic => {
+const weighTopic = (topic: ComparedTopic, stored: readonly StoredPartition[]): ShrunkenTopic => {
+  const { name, id, extents } = topic
   const storedLogs = new Map(stored.map((log) => [log.partition, log]))
-  const weights = extents.map(({ logs, start, end, kept }) => {
+  const weights = extents.map((extent) => {
+    const { logs, start, end, verdicts } = extent
     const partition = logs.length === 1 ? logs[0]?.partition : undefined
     const log = storedLogs.get(partition ?? -1)
-    const firstLost = Math.min(end, Math.max(start, kept))
+    const firstCut = Math.min(end, Math.max(start, getKeptEnd(extent)))
+    const firstLost = Math.min(firstCut, ...verdicts.flatMap((one) => (one.kind === 'differs' ? Number(one.at) : [])))
     const countBefore = (to: number) => (log === undefined ? to - start : countRecordsBetween(log, start, to))
     const had = countBefore(end)
-    return { partition, lost: end - firstLost, had, gone: had - countBefore(firstLost) }
+    return {
+      partition,
+      lost: end - firstLost,
+      had,
+      gone: had - countBefore(firstCut),
+      atLeast: had - countBefore(firstLost),
+    }
   })
-  const sum = (key: 'lost' | 'had' | 'gone') => sumBy(weights, (weight) => weight[key])
-  if (sum('had') === 0 && stored.length > 0) return weighTopic({ name, id, extents, unread: [] }, [])
+  const sum = (key: 'lost' | 'had' | 'gone' | 'atLeast') => sumBy(weights, (weight) => weight[key])
+  if (sum('had') === 0 && stored.length > 0) return weighTopic(topic, [])
   return {
     name,
     id,
@@ -170,9 +251,26 @@ const weighTopic = ({ name, id, extents }: ComparedTopic, stored: readonly Store
       .sort((one, other) => other.lost - one.lost)
       .flatMap(({ partition }) => partition ?? [])
       .slice(0, PARTITIONS_PER_TOPIC),
-    isEmptied: extents.every(({ kept }) => kept === 0),
+    isEmptied: extents.every((extent) => getKeptEnd(extent) === 0),
     records: { had: sum('had'), gone: sum('gone') },
+    ...(listVerdicts(topic).some(hasUnknownSize) ? { atLeast: sum('atLeast') } : { isExact: true }),
+    ...(hasOtherRecords(topic) && { differs: true }),
   }
+}
+
+/**
+ * Lists the other topics that the event of this loss may have hit. If it may have been a rollback, an end offset and
+ * an epoch prove nothing, so every log counts whose last batch kdr has not seen.
+ */
+const listSuspectedTopics = (shrunken: readonly ComparedTopic[], all: readonly ComparedTopic[]): readonly string[] => {
+  const mayBeRollback = shrunken
+    .flatMap(listVerdicts)
+    .some((log) => log.kind === 'differs' || (log.kind === 'cut' && log.mayRepeatEpochs))
+  const isUnconfirmed = (log: LogContinuation) =>
+    log.kind === 'unread' || (log.kind === 'continues' && !log.isConfirmed)
+  return all.flatMap((topic) =>
+    listUnread(topic).length > 0 || (mayBeRollback && listVerdicts(topic).some(isUnconfirmed)) ? topic.name : [],
+  )
 }
 
 /** Opens the manifests of a chain. A damaged chain has none, so it shows neither counts nor returned records. */
@@ -183,20 +281,33 @@ export const openChainUnlessDamaged = (store: BackupStoreReader, { name }: Backu
 
 /** Measures what the `present` topics have lost under their old ids. Throws the errors of Kafka and the store. */
 export const measureTruncation = async (
-  ports: LeaderPorts & { readonly store: BackupStoreReader },
+  ports: LogPorts,
   present: ClusterIds['topics'],
-  { backup, topics: earlier, isRestored }: EarlierLogs,
+  { backup, topics: earlier, filled = earlier.length, isRestored, stored }: EarlierLogs,
   signal: AbortSignal,
 ) => {
-  const suspects = await confirmSuspects(ports, present, earlier, signal)
+  const ids = new Map(present.map(({ name, id }) => [name, id]))
+  // An upgrade gives old topics their first ids.
+  const isSame = ({ name, id }: EarlierTopic) => ids.has(name) && (id === null || ids.get(name) === id)
+  const { suspects, others } = await confirmSuspects(ports, ids, earlier.filter(isSame), stored, signal)
   const shrunken = suspects.filter(hasShrunk)
   const chain = shrunken.length === 0 ? [] : await openChainUnlessDamaged(ports.store, backup, signal)
   const counted = isRestored ? [] : shrunken.map(({ name }) => name)
-  const stored = groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
-  const topics = shrunken.map((topic) => weighTopic(topic, stored.get(topic.name) ?? []))
+  const storedLogs = groupBy(listStoredPartitions(chain, counted), ({ topic }) => topic)
+  const topics = shrunken.map((topic) => weighTopic(topic, storedLogs.get(topic.name) ?? []))
+
+  // A rollback also removes the topics that are younger than its snapshot. Alone, a deleted topic is no loss.
+  const gone = earlier.filter((topic) => !isSame(topic)).map(({ name }) => name)
+  const suspected = unique([...gone, ...listSuspectedTopics(shrunken, [...suspects, ...others])])
+  const hasSuspected = topics.length > 0 && suspected.length > 0
   return {
-    truncation: { backup: getOriginal(backup).name, filled: earlier.length, topics },
+    truncation: {
+      backup: getOriginal(backup).name,
+      filled,
+      topics,
+      ...(hasSuspected && { suspected: [...suspected] }),
+    },
     chain,
-    unread: suspects.flatMap(({ unread }) => unread),
+    unread: suspects.flatMap(listUnread),
   }
 }

@@ -51,8 +51,10 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
       (await openRunHistory(invocation, { also: findTeamOfRun(invocation, world, undefined, () => {}) })).store,
     findStopEvidence: (...request) => findStopEvidence(invocation, ...request),
     findLastLocation: (...request) => findLastLocation(invocation, ...request),
-    noteTopicRestore: (world, where) =>
-      tryNoteLosses(toResetTarget({ invocation, world, chosen: chooseStoreByLocation(invocation, where) }), 'restore'),
+    noteTopicRestore: (world, where, loaded) => {
+      const target = toResetTarget({ invocation, world, chosen: chooseStoreByLocation(invocation, where) })
+      return tryNoteLosses({ ...target, loaded }, 'restore')
+    },
     saveBackupSchemas: async (world, backup) => {
       const { extractBackupSchemas } = await import('../wiring/backup-schemas.ts')
       return readSchemasFlag(await extractBackupSchemas(invocation, world, backup), terminal)

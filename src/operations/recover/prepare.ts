@@ -1,6 +1,8 @@
 // Prepares the run of a scenario, whether it is new or resumed: its options, and the backups and pods that its steps
 // use. A rebuild creates a completely lost cluster again, and restores a backup into it.
+
 import { findNewestBackedUpLogs, findNewestSurveyedLogs } from '../../backup/choose/newest-logs.ts'
+import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { pick } from '../../collections.ts'
 import { hasCode } from '../../errors.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -121,7 +123,7 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
     return { ...run, runbook: await loadRunbook(withClusterTitle(scenario, world), sources) }
   }
   const openStore = openRecoveryStore(scope, () => ports.stores.at(data.store), { getOwner: scope.getRun })
-  const noteLosses = () => ports.noteTopicRestore(world, data.store)
+  const noteLosses = (loaded: TopicLoad) => ports.noteTopicRestore(world, data.store, loaded)
   return {
     ...run,
     runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore, noteLosses }),

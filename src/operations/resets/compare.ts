@@ -6,13 +6,14 @@ import { readManifestPair } from '../../backup/read/read-archive.ts'
 import { countNewRecords } from '../../backup/resets/count-records.ts'
 import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
 import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
+import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
 import { hasBackedUpRecords, isLossCounted } from '../../backup/resets/records.ts'
 import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
-import { sumBy, unique } from '../../collections.ts'
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { countLostByPartition } from '../../engine/incident.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { errorMessage, onKdrError, unlessAborted } from '../../errors.ts'
@@ -36,6 +37,8 @@ export interface ResetTarget extends Pick<TruncationSearch, 'uncompared'> {
   readonly ports: DiagnosisPorts
   /** Aborts when the operator interrupts kdr. */
   readonly interrupt: AbortSignal
+  /** What the restore that asks for this comparison has written. */
+  readonly loaded?: TopicLoad
 }
 
 export interface ResetContext extends ResetTarget, Pick<TruncationSearch, 'table' | 'after'> {
@@ -88,14 +91,15 @@ const listRestoringRuns = (runs: RunStore, { world, present }: ResetContext, las
     )
   })
 
-/** Whether the restores that have ended this reset have left records of its last backup behind. */
-export const isPartlyRestored = async (context: ResetContext, { before, lastSeenAt }: FoundReset): Promise<boolean> => {
+/** Says when restores have ended this reset, and whether they have left records of its last backup behind. */
+export const judgeRestoringRuns = async (context: ResetContext, { before, lastSeenAt }: FoundReset) => {
   const restores = listRestoringRuns((await context.ports.readRuns()).store, context, lastSeenAt)
   const isPartial = ({ report, options }: (typeof restores)[number]) =>
     Math.min(parseInstant(report.backedUpAt), options.toTime ?? before.takenAt) < before.takenAt ||
     (options.excludeTopics ?? []).length > 0 ||
     options.allowGaps === true
-  return restores.length > 0 && restores.every(isPartial)
+  if (restores.length === 0) return { isPartial: false, restoredAt: undefined }
+  return { isPartial: restores.every(isPartial), restoredAt: Math.max(...restores.map(({ finishedAt }) => finishedAt)) }
 }
 
 /** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
@@ -159,6 +163,8 @@ const countBackedUpRecords = async ({ store, signal }: ResetContext, backup: Ear
 /** Counts the records that the users' topics would lose if this backup replaced them. */
 const countRecordsSince = (context: ResetContext, backup: string, shrunken: readonly ShrunkenTopic[]) => {
   const { world, store, table, signal } = context
+  // Without the size of the loss, kdr cannot tell at which offsets the newer records begin.
+  if (shrunken.some(({ atLeast }) => atLeast !== undefined)) return null
   const counting = readManifestPair(store, backup, signal).then(({ manifest }) =>
     countNewRecords(world.ports.kafka, table, manifest, shrunken, signal),
   )
@@ -229,45 +235,78 @@ const findClosingReason = async (
   return isExplained((await context.ports.readRuns()).store) ? 'explained' : null
 }
 
-/** Returns the most records that these topics can have lost. Not every lost offset had a record. */
-const sumLostRecords = (topics: readonly ShrunkenTopic[]): number =>
-  sumBy(topics, ({ lost, records }) => Math.min(lost, records?.had ?? lost))
+/** Whether more may be gone than kdr has counted for this loss. */
+const hasUnknownSize = ({ note, lacking }: Truncation): boolean =>
+  note.truncation?.suspected !== undefined || lacking.some(({ atLeast }) => atLeast !== undefined)
 
+/** Counts the most records that these topics can have lost, or else the fewest. Not every lost offset had a record. */
+const countLostRecords = (topics: readonly ShrunkenTopic[], isMinimum: boolean) => {
+  if (!isMinimum) return { records: sumBy(topics, ({ lost, records }) => Math.min(lost, records?.had ?? lost)) }
+  // Notes against different backups may count the same records, so only the largest loss of each topic is sure.
+  const counts = Array.from(groupBy(topics, ({ name }) => name).values(), (same) =>
+    Math.max(...same.map(({ atLeast, records }) => atLeast ?? records?.gone ?? 0)),
+  )
+  // With 0, the metric of lost records would raise no alert.
+  return { records: Math.max(1, sumBy(counts, Number)), isMinimum: true as const }
+}
+
+/** Describes the oldest of the open resets under the same ids. */
 const toTruncationReset = async (
   context: ResetContext,
-  { backup: { name }, lacking }: Truncation,
+  [oldest, ...later]: readonly Truncation[],
   isInPair: boolean,
-): Promise<ClusterReset> => ({
-  source: `backup ${name}`,
-  name,
-  backup: name,
-  formerClusterId: null,
-  topics: lacking.map((topic) => topic.name),
-  hasTopics: true,
-  isInPair,
-  logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
-  records: sumLostRecords(lacking),
-  newRecords: await countRecordsSince(context, name, lacking),
-})
+): Promise<ClusterReset | null> => {
+  if (oldest === undefined) return null
+  const [{ name }, { lacking }] = [oldest.backup, oldest]
+  return {
+    source: `backup ${name}`,
+    name,
+    backup: name,
+    formerClusterId: null,
+    topics: lacking.map((topic) => topic.name),
+    hasTopics: true,
+    isInPair,
+    logs: lacking.every(({ isEmptied }) => isEmptied) ? 'emptied' : 'shortened',
+    ...countLostRecords(lacking, hasUnknownSize(oldest) || later.length > 0),
+    newRecords: await countRecordsSince(context, name, lacking),
+  }
+}
+
+/** Whether another note against the same backup has found more of this topic. Among equals, the last one counts. */
+const isMeasuredAgain = (open: readonly Truncation[], at: number, { name, lost }: ShrunkenTopic): boolean =>
+  open.some(
+    ({ note, lacking }, index) =>
+      note.lastSeenAt === open[at]?.note.lastSeenAt &&
+      lacking.some((one) => one.name === name && (one.lost > lost || (one.lost === lost && index > at))),
+  )
 
 /** Sums up the open losses that are no reset, without the topics that were deleted since. */
 const toSmallLoss = async (context: ResetContext, open: readonly Truncation[]): Promise<SmallLoss | null> => {
-  const losses = open.flatMap((loss, at) => {
-    const repeated = open.slice(at + 1).filter(({ note }) => !isEarlierLoss(loss.note, note))
-    const measuredAgain = new Set(repeated.flatMap(({ lacking }) => lacking.map(({ name }) => name)))
-    const topics = loss.lacking.filter(
-      ({ name, id }) => context.table.topic(name)?.id === id && !measuredAgain.has(name),
-    )
-    return topics.length === 0 || isOpenReset(loss) ? [] : { backup: loss.backup.name, topics }
-  })
-  const last = losses.at(-1)
+  const exists = ({ name, id }: ShrunkenTopic) => context.table.topic(name)?.id === id
+  const small = open.filter((loss) => !isOpenReset(loss) && loss.lacking.some(exists))
+  const losses = small.map((loss) => ({
+    backup: loss.backup.name,
+    topics: loss.lacking.filter((topic) => exists(topic) && !isMeasuredAgain(open, open.indexOf(loss), topic)),
+    suspected: loss.note.truncation?.suspected ?? [],
+  }))
+  const last = losses.findLast(({ topics }) => topics.length > 0)
   if (last === undefined) return null
+
   const topics = losses.flatMap((loss) => loss.topics)
+  const names = unique(topics.map(({ name }) => name))
+  const sources = Array.from(
+    groupBy([last, ...losses.toReversed()], ({ backup }) => backup),
+    ([backup, own]) => ({
+      backup,
+      topics: unique(own.flatMap((loss) => [...loss.topics.map(({ name }) => name), ...loss.suspected])),
+    }),
+  )
   return {
     backup: last.backup,
-    earlierBackups: unique(losses.map(({ backup }) => backup)).filter((backup) => backup !== last.backup),
-    topics: unique(topics.map(({ name }) => name)),
-    records: sumLostRecords(topics),
+    sources: sources.filter((source) => source.topics.length > 0),
+    topics: names,
+    suspected: unique(losses.flatMap(({ suspected }) => suspected)).filter((name) => !names.includes(name)),
+    ...countLostRecords(topics, small.some(hasUnknownSize)),
     newRecords: await countRecordsSince(context, last.backup, last.topics),
   }
 }
@@ -294,8 +333,7 @@ export const compareTopics = async (context: ResetContext) => {
     all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, notes, pair) })),
   )
   const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
-  const [withOldIds = null] = open.filter(isOpenReset)
-  const reset = withNewIds ?? (withOldIds && (await toTruncationReset(context, withOldIds, pair !== null)))
+  const reset = withNewIds ?? (await toTruncationReset(context, open.filter(isOpenReset), pair !== null))
   const smallLoss = await toSmallLoss(context, open)
   return { ...search, hasNewIds: withNewIds !== null, reset, smallLoss, truncations, unread }
 }

@@ -1,6 +1,7 @@
 // Writes the notes about lost data, for the commands that write to the backup store anyway. compare.ts finds the losses.
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { getGeneration } from '../../backup/read/chain-ids.ts'
+import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
 import { judgeNotedLoss } from '../../backup/resets/noted-losses.ts'
 import {
   type ClosingReason,
@@ -16,12 +17,12 @@ import {
   selectStateBackups,
   sharesTopic,
 } from '../../backup/resets/states.ts'
-import { compact, pick } from '../../collections.ts'
+import { compact, groupBy, omitUndefined, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { type Instant, parseInstant, seconds } from '../../units.ts'
-import { compareTopics, isPartlyRestored, type ResetContext, type ResetTarget } from './compare.ts'
+import { compareTopics, judgeRestoringRuns, type ResetContext, type ResetTarget } from './compare.ts'
 
 type Comparison = Awaited<ReturnType<typeof compareTopics>>
 type NewNote = Omit<ResetNote, 'by'>
@@ -29,19 +30,19 @@ type NewNote = Omit<ResetNote, 'by'>
 /** Why kdr looks. With `acceptance`, the operator gives up what is lost. */
 type Occasion = 'backup' | 'restore' | 'acceptance' | 'check'
 
-const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant): NewNote => ({
+const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant, occasion: Occasion): NewNote => ({
   ...pick(loss, ['lastSeenAt', 'formerClusterId', 'clusterId']),
   kind: 'closed',
   at,
   topics: [],
-  closes: { at: loss.at, why },
+  closes: { at: loss.at, why, ...(why === 'restored' && occasion === 'backup' && { isAfterBackup: true }) },
 })
 
 const listTruncationNotes = ({ truncations }: Comparison, occasion: Occasion, at: Instant): readonly NewNote[] =>
   truncations.flatMap(({ note, isNoted, closing }) => {
     const why = occasion === 'acceptance' && closing !== 'restored' ? 'accepted' : closing
     if (why === 'restored' && !isNoted) return []
-    return compact([!isNoted && note, why !== null && toClosingNote(note, why, at)])
+    return compact([!isNoted && note, why !== null && toClosingNote(note, why, at, occasion)])
   })
 
 const listNewIdNotes = async (
@@ -60,7 +61,7 @@ const listNewIdNotes = async (
       (note.formerClusterId === clusterId && !sharesTopic(note, present)) ||
       (note.clusterId === clusterId &&
         listSettlingNotes(selectClusterNotes(notes, present), note.lastSeenAt).length > 0)
-    return open.filter(isOver).map((note) => toClosingNote(note, 'restored', at))
+    return open.filter(isOver).map((note) => toClosingNote(note, 'restored', at, occasion))
   }
 
   const { lastSeenAt, before } = found
@@ -68,12 +69,23 @@ const listNewIdNotes = async (
   const note = { at, lastSeenAt, formerClusterId: before.clusterId, clusterId, topics }
   if (!hasNewIds) {
     // The restore has written no note of its own, for example with credentials that may only read.
-    const isPartial = await isPartlyRestored(context, found)
-    return [{ kind: 'restored', ...note, ...(isPartial && { lacking: [...listUserTopics(before)] }) }]
+    const { isPartial, restoredAt } = await judgeRestoringRuns(context, found)
+    const lacking = isPartial ? [...listUserTopics(before)] : undefined
+    return [{ kind: 'restored', ...note, ...omitUndefined({ lacking, restoredAt }) }]
   }
   if (occasion === 'acceptance') return [{ kind: 'accepted', ...note }]
   const isNoted = open.some((each) => each.clusterId === clusterId && each.lastSeenAt >= lastSeenAt)
   return isNoted || occasion === 'restore' ? [] : [{ kind: 'noticed', ...note }]
+}
+
+/** Notes how far a restore has filled some topics, so that kdr sees a loss before their next backup. */
+const listLoadNotes = ({ loaded, present: { clusterId }, table }: ResetContext, at: Instant): readonly NewNote[] => {
+  const topics = [...groupBy(loaded?.partitions ?? [], ({ target }) => target)].flatMap(([name, partitions]) => {
+    const topic = table.topic(name)
+    return topic && isUserTopic(name) ? { name, id: topic.id, ...describeLoadedLogs(partitions, table) } : []
+  })
+  if (loaded === undefined || topics.length === 0) return []
+  return [{ kind: 'loaded', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics, source: loaded.backup }]
 }
 
 const MAX_WITNESS_TOPICS = 100
@@ -128,6 +140,7 @@ export const noteLosses = (
     await write([
       ...(await listNewIdNotes(context, comparison, occasion, at)),
       ...listTruncationNotes(comparison, occasion, at),
+      ...listLoadNotes(context, at),
     ])
     if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))
     return comparison

@@ -38,8 +38,8 @@ export const prepareRestore = async (scope: RunScope, plan: RestoreRunPlan): Pro
   return {
     world,
     session,
-    runbook: buildRestoreRunbook(sources.archives, sources.sharing, sources.openStore, () =>
-      ports.noteTopicRestore(world, options.store),
+    runbook: buildRestoreRunbook(sources.archives, sources.sharing, sources.openStore, (loaded) =>
+      ports.noteTopicRestore(world, options.store, loaded),
     ),
     options,
     need: 'look',

@@ -2,12 +2,13 @@
 // other machines that the cluster has its data again. The records are restored by then, so a store that refuses the
 // note only leaves a to-do.
 import { isSavedCopy } from '../../backup/read/chain-ids.ts'
+import { describeLoadedLogs, type LoadedLogs } from '../../backup/resets/loaded-topics.ts'
 import { findNewerBackup } from '../../backup/resets/newer-backup.ts'
 import { getRestoredUntil, type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
 import { isUserTopic } from '../../backup/resets/states.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../backup/topic-selection.ts'
-import { compact, groupBy, joinTruncated, sumBy } from '../../collections.ts'
+import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { kdr, type Message } from '../../model/advice.ts'
@@ -41,7 +42,13 @@ export const formatBackupCommand = ({ options }: Pick<RestoreContext, 'options'>
   kdr('backup', 'create', '--store', options.store)
 
 interface FinishedRestore extends Pick<RestoreNote, 'clusterId' | 'formerClusterId'> {
-  readonly topics: readonly { readonly name: string; readonly id: string | null; readonly end: number }[]
+  readonly topics: readonly {
+    readonly name: string
+    readonly id: string | null
+    readonly end: number
+    /** Null or missing if kdr 0.8.0 or older has restored the topic. */
+    readonly logs: LoadedLogs | null
+  }[]
   readonly pending: readonly string[]
   /** The topics that an earlier restore, which this one completes, has left without all their records. */
   readonly leftShort: readonly string[]
@@ -86,7 +93,7 @@ const resolveFinishedRestore = async (
   const topics = [...restored].filter(isUserTopic).map((name) => ({
     name,
     id: findTopicId(now, name),
-    end: sumBy(partitions.get(name) ?? [], ({ base, records }) => Number(base) + records),
+    ...describeLoadedLogs(partitions.get(name) ?? [], now.partitions.known ? now.partitions.value : undefined),
   }))
   const until = Math.min(parseInstant(restore.chosen.value().date), options.toTime ?? Number.POSITIVE_INFINITY)
   const common = {
@@ -111,7 +118,9 @@ const resolveFinishedRestore = async (
     return { target: { ...common, topics, pending, unread: errorMessage(error) } }
   }
   if (!earlier?.restore.pending.some((name) => restored.has(name))) return { nothing: 'only some topics are restored' }
-  const kept = earlier.topics.flatMap(({ name, id, end = 0 }) => (restored.has(name) ? [] : [{ name, id, end }]))
+  const kept = earlier.topics.flatMap(({ name, id, end = 0, logs = null }) =>
+    restored.has(name) ? [] : [{ name, id, end, logs }],
+  )
   const stillPending = earlier.restore.pending.filter((name) => !restored.has(name))
   const leftShort = (earlier.lacking ?? []).filter((name) => !restored.has(name))
   return {
@@ -204,7 +213,7 @@ export const noteFinishedRestore = (
         lastSeenAt: Math.max(at, backedUpAt),
         formerClusterId,
         clusterId,
-        topics: [...topics],
+        topics: topics.map(({ logs, ...topic }) => ({ ...topic, ...(logs && { logs }) })),
         restore: { backedUpAt, pending: [...pending], ...(until < backedUpAt && { until }) },
         ...(lacking.length > 0 && { lacking }),
       }

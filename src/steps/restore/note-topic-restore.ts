@@ -1,5 +1,6 @@
 // The step that ends a restore of only some topics, data or metadata, which may have brought back the last part of a
 // loss. It tells other machines if so, and the operator if only the records are back.
+import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { createReceipt, perform, type Step } from '../../engine/step.ts'
 import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'
 import { kdr, type Message } from '../../model/advice.ts'
@@ -8,8 +9,11 @@ import { minutes, seconds } from '../../units.ts'
 import type { RestoreComparison } from './comparison.ts'
 import { type RestoreContext, restoresData } from './context.ts'
 
-/** Notes in the store which losses are over, and returns the reset that stays open. Returns null after a failure. */
-export type TopicRestoreNoter = () => Promise<{ readonly reset: ClusterReset | null } | null>
+/**
+ * Notes in the store what was loaded and which losses are over, and returns the reset that stays open. Returns null
+ * after a failure.
+ */
+export type TopicRestoreNoter = (loaded: TopicLoad) => Promise<{ readonly reset: ClusterReset | null } | null>
 
 interface NoteResult {
   readonly isCompared: boolean
@@ -55,7 +59,8 @@ export const noteTopicRestore = (
         : { target: { store } },
     preview: () => 'note in the backup store which losses are over',
     act: async () => {
-      const reset = (await note())?.reset
+      const partitions = restoresData(restore) ? restore.plan.value().partitions : []
+      const reset = (await note({ backup: restore.chosen.value().name, partitions }))?.reset
       return {
         isCompared: reset !== undefined,
         remainder: reset?.lacks ? { backup: reset.name, lacks: reset.lacks } : null,

@@ -192,6 +192,11 @@ describe('one topic has shrunk', () => {
       await run(0, wayOut.replace('BACKUP', backup))
       expect((await run(0, 'diagnose')).text).not.toContain('Lost:')
       await prune()
+      if (wayOut.startsWith('recover')) {
+        expect((await prune()).text).toContain('no newer complete backup has them yet')
+        await backUp()
+        await prune()
+      }
       expect(isStored(backup)).toBe(false)
     },
   )

@@ -297,6 +297,7 @@ const protectWorld = async (
           return {
             reset: reset && describeReset(reset),
             lostRecords: smallLoss?.records ?? 0,
+            isMinimum: smallLoss?.isMinimum === true,
             isComplete: unread === null,
           }
         },

@@ -73,7 +73,8 @@ interface MetricsInput {
 
 export const RESET_METRIC_HELP = '1 while the cluster has a reset that is neither restored nor accepted, else 0.'
 export const LOST_METRIC_HELP =
-  'Backed-up records that the cluster has lost without a reset, until they are restored, counted or accepted.'
+  'Backed-up records that the cluster has lost without a reset, until they are restored, counted or accepted. ' +
+  'If the size of a loss is unknown, this is a minimum.'
 
 const toUnixSeconds = (at: number): number => Math.floor(at / 1000)
 

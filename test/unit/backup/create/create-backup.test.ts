@@ -503,7 +503,8 @@ describe('deciding whether a backup is complete', () => {
       gaps: [{ topic: 't', from: '6', to: '10', why: expect.stringContaining('truncated while kdr read it') }],
     })
     cluster.onFetch = () => {}
-    expect(await create()).toMatchObject({ type: 'full', status: 'complete', forcedFull: expect.any(String) })
+    // The next backup reads the whole log again. It stays in the chain, which then records the truncation.
+    expect(await create()).toMatchObject({ type: 'incremental', status: 'complete', records: 10 })
   })
 
   it('is incomplete if kdr cannot check whether a log was truncated', async () => {

@@ -1,5 +1,7 @@
 // The reasons for a full backup: every case in which an incremental one would be wrong.
+
 import { describe, expect, it } from 'vitest'
+import type { LogContinuation } from '../../../../src/backup/continuation/compare-logs.ts'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import {
   type IncrementalFacts,
@@ -8,6 +10,7 @@ import {
 } from '../../../../src/backup/create/incremental.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type PartitionBackup } from '../../../../src/backup/format/manifest.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
+import { PartitionMap } from '../../../../src/model/partitions.ts'
 import { parseInstant } from '../../../../src/units.ts'
 
 const before = (change: Partial<PartitionBackup> = {}): PartitionBackup => ({
@@ -72,10 +75,13 @@ const plan = (change: Partial<PartitionReadPlan> = {}): PartitionReadPlan => ({
   ...change,
 })
 
+const judged = (log: LogContinuation) => new PartitionMap([[{ topic: 't', partition: 0 }, log]])
+const cutAt = (kept: bigint) => judged({ kind: 'cut', kept, isExact: true, mayRepeatEpochs: false })
+
 const facts = (change: Partial<IncrementalFacts> = {}): IncrementalFacts => ({
   present: new Set(['t']),
   plans: [plan()],
-  epochEnds: new Map([['t-0', known(150n, 'test')]]),
+  logs: judged({ kind: 'continues', isConfirmed: false }),
   compactionConfigs: new Map([['t', known({ compacted: false, deleteRetention: 86_400_000 }, 'test')]]),
   now: parseInstant('2026-01-15T02:00:00.000Z'),
   ...change,
@@ -93,22 +99,18 @@ describe('choosing between an incremental and a full backup', () => {
   it.each<[string, Partial<PartitionBackup>, Partial<IncrementalFacts>]>([
     ['there are only new records', {}, {}],
     ['the topic has more partitions now', {}, { plans: [plan(), plan({ partition: 1 })] }],
-    ['there are no changes', {}, { plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) }],
+    ['there are no changes', {}, { plans: [plan({ end: 100n })] }],
     ['the topic was deleted', {}, { plans: [], present: new Set() }],
     [
       'another topic is new',
       {},
       { plans: [plan(), plan({ topic: 'new', topicId: 'two' })], present: new Set(['t', 'new']) },
     ],
-    [
-      'the leader has changed without loss',
-      {},
-      { plans: [plan({ leaderEpoch: 4 })], epochEnds: new Map([['t-0', known(100n, 'test')]]) },
-    ],
+    ['the leader has changed without loss', {}, { plans: [plan({ leaderEpoch: 4 })] }],
     [
       'a partition was empty at the last backup',
       { end: '0', records: 0 },
-      { epochEnds: new Map([['t-0', unknown('no epoch', 'test')]]), plans: [plan({ logStart: 0n })] },
+      { logs: new PartitionMap(), plans: [plan({ logStart: 0n })] },
     ],
     [
       'there are no topic ids, but the last backup has no records of the topic',
@@ -134,7 +136,6 @@ describe('choosing between an incremental and a full backup', () => {
         compactionConfigs: new Map(),
         now: parseInstant('2027-01-01T00:00:00Z'),
         plans: [plan({ end: 100n })],
-        epochEnds: new Map([['t-0', known(100n, 'test')]]),
       },
     ],
   ])('allows an incremental backup if %s', (_, change, seen) => {
@@ -159,21 +160,14 @@ describe('choosing between an incremental and a full backup', () => {
       'the log now ends before the end of the last backup',
       /truncated.*ends at 90/,
       {},
-      { plans: [plan({ end: 90n, highWatermark: 90n })] },
-    ],
-    [
-      'the log was truncated, although it has since grown again',
-      /leader epoch 3 ends at offset 90/,
-      {},
-      { epochEnds: new Map([['t-0', known(90n, 'test')]]) },
+      { plans: [plan({ end: 90n, highWatermark: 90n })], logs: cutAt(90n) },
     ],
     [
       'the end offset of the leader epoch is unknown',
       /cannot tell whether t-0/,
       {},
-      { epochEnds: new Map([['t-0', unknown('no leader', 'test')]]) },
+      { logs: judged({ kind: 'unread', part: 'epoch', why: 'no leader' }) },
     ],
-    ['the leader did not report the end offset of the epoch', /cannot tell whether t-0/, {}, { epochEnds: new Map() }],
     ['this backup omits a topic of the last backup', /this one leaves it out/, {}, { plans: [] }],
     [
       'the last backup lacks records that the cluster still has',
@@ -195,6 +189,14 @@ describe('choosing between an incremental and a full backup', () => {
     ],
   ])('requires a full backup if %s', (_, reason, change, seen) => {
     expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toMatch(reason)
+  })
+
+  it.each([
+    [/leader epoch 3 ends at offset 90/, cutAt(90n)],
+    [/other records before offset 100/, judged({ kind: 'differs', kept: 100n, at: 99n })],
+  ])('stays in the chain, which records the loss, if the only log has grown again: %s', (reason, logs) => {
+    const restarts = [{ topic: 't', why: expect.stringMatching(reason) }]
+    expect(judgeIncrement(parentOf(before()), facts({ logs }))).toMatchObject({ full: null, restarts })
   })
 })
 

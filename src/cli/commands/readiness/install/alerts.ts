@@ -174,7 +174,7 @@ const buildStorageAlerts = ({
       severity: 'warning',
       alert: `${lost} > 0`,
       for: '1m',
-      summary: 'Kafka has lost up to {{ $value }} records that only a backup still has',
+      summary: 'Kafka has lost records that only a backup still has; kdr has counted {{ $value }}',
       next: kdr('diagnose'),
       panel: { title: 'Lost records', figure: lost, legend: 'records', unit: 'short' },
     },

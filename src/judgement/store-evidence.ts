@@ -34,6 +34,8 @@ export interface ClusterReset extends LossCounts {
   readonly topics: readonly string[]
   /** Whether it has topics of its users now. */
   readonly hasTopics: boolean
+  /** Set if an operator has created those topics, and `kdr recover complete-loss` accepts them as unwritten. */
+  readonly isRebuildable?: true
   readonly isInPair: boolean
   /** Set if the topics have kept their ids. `emptied` logs have begun again at offset 0. */
   readonly logs?: 'emptied' | 'shortened'
@@ -148,7 +150,8 @@ const adviseRestore = (reset: ClusterReset): Message => {
   if (backup === null)
     return advise`kdr found no backup, so count the loss: ${kdr('assess', '--against', name)}.
       To get the old records in place of the new ones, ${ATTACH_OLD_DISKS}`
-  if (!hasTopics)
+  // Only a rebuild also restores the operator's Secrets, without which clients cannot log in.
+  if (!hasTopics || reset.isRebuildable)
     return advise`${describeBothSides(reset)}. So ${ATTACH_OLD_DISKS}. Otherwise restore the backup:
       ${kdr('recover', 'complete-loss', '--backup', backup)}`
   return advise`${describeBothSides(reset)}. To keep both, ${adviseKeepingBoth(reset, backup)}.

@@ -9,7 +9,7 @@ import { explainUnread, hasFacts, type SurveyWith } from '../../model/facts.ts'
 import { isFenceMarker } from '../../model/fence-acls.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
-import type { Survey } from '../../model/survey.ts'
+import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { findClusterMismatch, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
@@ -33,6 +33,15 @@ type CompleteLossVerdict =
    * can show whether a run restored them.
    */
   | { readonly state: 'kept' | 'unseen'; readonly because: string; readonly instead: Message; readonly full?: true }
+
+/** The aspects that a survey needs for `classifyCompleteLoss`. */
+export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [
+  ...STANDARD_ASPECTS,
+  'contents',
+  'applications',
+  'volumes',
+  'deployment',
+]
 
 export const DATA_NODE_ROLES = ['broker', 'controller', 'zookeeper'] as const
 
@@ -164,17 +173,16 @@ const findRebuildSign = (now: Survey): string | null => {
   if (acls.map(parseAclKey).some(isFenceMarker)) return 'it has the DENY ACLs of a running restore'
   const topicNames = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
   if (topicNames?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
+  return hasOnlyUnwrittenTopics(now) ? 'no record was ever written to its topics' : null
+}
 
-  // A Kubernetes operator creates the declared topics by itself, so a rebuilt cluster may have topics without records.
-  const unwritten = new Set(
-    topics.flatMap(([name, { partitions }]) =>
-      partitions.every((extent) => extent.known && extent.value.end === 0n) ? [name] : [],
-    ),
-  )
-  const areTopicsDeclared = now.deployment.known && now.deployment.value.createsTopics === true
-  return areTopicsDeclared && topicNames?.every((name) => isInfrastructureTopic(name) || unwritten.has(name)) === true
-    ? 'no record was ever written to its topics'
-    : null
+/** A Kubernetes operator creates the declared topics by itself, so a rebuilt cluster may have empty topics. */
+export const hasOnlyUnwrittenTopics = ({ deployment, partitions, contents }: Survey): boolean => {
+  if (!deployment.known || deployment.value.createsTopics !== true || !partitions.known) return false
+  const isUnwritten = (name: string): boolean =>
+    contents.known &&
+    contents.value.topics.get(name)?.partitions.every((extent) => extent.known && extent.value.end === 0n) === true
+  return partitions.value.topics.every(({ name }) => isInfrastructureTopic(name) || isUnwritten(name))
 }
 
 /** Advises what to do with a cluster that runs and has topics. kdr does not delete topics that clients have created. */

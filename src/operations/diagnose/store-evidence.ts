@@ -1,7 +1,12 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { readHasUserRecords } from '../../backup/resets/records.ts'
 import { compact } from '../../collections.ts'
-import type { LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
+import {
+  COMPLETE_LOSS_ASPECTS,
+  classifyCompleteLoss,
+  hasOnlyUnwrittenTopics,
+} from '../../judgement/loss/complete-loss.ts'
+import type { ClusterReset, LostSchemas, StoreEvidence } from '../../judgement/store-evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -25,6 +30,14 @@ const readClusterTopics = async (kafka: KafkaReader, survey: Survey, signal: Abo
         complete: known(true, survey.partitions.by),
       }
     : kafka.metadata(signal)
+
+/** Whether `kdr recover complete-loss` would accept the topics of a reset cluster, because they were never written. */
+const canRebuildOverTopics = async (world: World, reset: ClusterReset, signal: AbortSignal): Promise<boolean> => {
+  const hasNewTopics = reset.hasTopics && reset.logs === undefined && reset.lacks === undefined
+  if (!hasNewTopics || reset.backup === null || world.ports.platform.rebuild === null) return false
+  const now = await world.observe(COMPLETE_LOSS_ASPECTS, null, signal)
+  return hasOnlyUnwrittenTopics(now) && classifyCompleteLoss(now, { gone: [], goneNodes: [] }).state === 'built'
+}
 
 /** Compares the cluster with the configured store. Throws only if `signal` aborts. */
 export const readStoreEvidence = async (
@@ -97,6 +110,13 @@ export const readStoreEvidence = async (
     const hasUserRecords = topics.known
       ? unknownBecause('not-asked', 'the store was read', SOURCE)
       : await readHasUserRecords(kafka, [...partitions.rows()], clock.deadline(timeout, signal)).catch(toUnknown)
+    const reset = topics.known ? topics.value.reset : null
+    if (topics.known && reset !== null && (await canRebuildOverTopics(world, reset, signal)))
+      return {
+        topics: known({ ...topics.value, reset: { ...reset, isRebuildable: true } }, SOURCE),
+        lostSchemas,
+        hasUserRecords,
+      }
     return { topics, lostSchemas, hasUserRecords }
   } finally {
     // A store that hangs must not hold up the answer.

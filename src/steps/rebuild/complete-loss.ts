@@ -29,7 +29,7 @@ import { hasFacts } from '../../model/facts.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownAs, isKnownTrue, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import {
   formatDuration,
@@ -65,14 +65,6 @@ interface CompleteLoss {
   /** Whether the platform's stop times show that every broker had stopped by then. */
   readonly isProven: boolean
 }
-
-export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [
-  ...STANDARD_ASPECTS,
-  'contents',
-  'applications',
-  'volumes',
-  'deployment',
-]
 
 /** How long kdr waits for nodes that have just started to report their cluster. */
 const STARTUP_GRACE_MS = minutes(1)

@@ -58,6 +58,22 @@ describe('a cluster that has come back empty', () => {
     expect(JSON.parse((await run(0, 'backup show latest -o json')).out).name).toBe(backup)
   })
 
+  it.each([
+    ['is advised a rebuild if an operator has created its topics', true, false, true],
+    ['is advised to keep both if a client has written to such a topic', true, true, false],
+    ['is advised to keep both if no operator creates topics', false, false, false],
+  ])('%s', async (_, createsTopics, isWritten, isRebuilt) => {
+    const { run, deploy, backup } = await stage()
+    const cluster = deploy(RECREATED)
+    const reader = cluster.ports.platform.rebuild!
+    const { plan } = reader
+    reader.plan = async (...given) => ({ ...(await plan(...given)), ...(createsTopics && { createsTopics }) })
+    if (isWritten) await produce(cluster)
+    const { text } = await run(7, 'diagnose')
+    expect(text.includes(`kdr recover complete-loss --backup ${backup}`), text).toBe(isRebuilt)
+    expect(text.includes('kdr recover topic TOPIC'), text).toBe(!isRebuilt)
+  })
+
   it('names the backup with the records after two deployments', async () => {
     const { run, deploy, backUp, backup } = await stage()
     deploy(RECREATED)

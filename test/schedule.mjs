@@ -33,8 +33,7 @@ export const SCHEDULE = [
       'simulated/*/(home|all-nodes|failover-seeds|reset-ways-out|endings)',
       'unit/backup/(protect/year|any-size|merge/random-histories|shards/plan-shards-racks)',
       'unit/model/(memory-heap-growth|batches/repack-random)',
-      'unit/cli/commands/(completion|same-numbers|readiness/install/environment)',
-      'bundle/prepare',
+      'unit/cli/commands/(same-numbers|readiness/install/environment)',
     ],
   },
 
@@ -54,7 +53,7 @@ export const SCHEDULE = [
       'unit/cli/(edge|foreign-text|silent|odd-past|help|run/team-runs|wiring/select-cluster|*/policies)',
       'unit/cli/commands/(backup/backup|backup/verify/in-cluster|backup-drill|unreachable|escalate|show|clusters)',
       'unit/cli/commands/(recover/(assume-failure|choose-backup)|config/(command-config|own-steps))',
-      'unit/cli/commands/runs/(simulated|store-advice)',
+      'unit/cli/commands/(completion|runs/(simulated|store-advice))',
       'unit/adapters/(process/(rebuild|control)|s3/aws-settings|hosts/nodes|system/file-reader-copies)',
       'unit/adapters/log-dir/(copy-replicas|replicas-by-shell|minimal-images|data-files)',
       'released/(commands|opens-*)',
@@ -111,7 +110,12 @@ export const SCHEDULE = [
   { when: 'ci', tier: 'contract', files: ['contract/real-(directory|kafka-requests|released-leases|s3|system)'] },
   { when: 'ci', tier: 'hosts', files: ['hosts/*'] },
   { when: 'ci', tier: 'docker', files: ['docker/recovery'] },
-  { when: 'ci', tier: 'kubernetes', files: ['kubernetes/(recovery|permissions|routes|kubeconfig|manifests)'] },
+  // CI starts everything that kdr ships: here the image, and the jobs that `kdr readiness` prints.
+  {
+    when: 'ci',
+    tier: 'kubernetes',
+    files: ['kubernetes/(recovery|permissions|routes|kubeconfig|manifests|image|readiness)'],
+  },
   { when: 'ci', tier: 'pages', files: ['pages/*'] },
 
   // Simulations that a release samples by their rare calls, stops and kills.

@@ -39,7 +39,10 @@ const listLiveBrokers = (survey: Survey) => {
   const { brokers, coordination } = survey
   // Without a quorum, brokers have no current answer to give.
   if (!brokers.known || (coordination.known && isKnownFalse(coordination.value.quorum))) return []
-  return brokers.value.filter(({ id, registered }) => !isKnownFalse(registered) && mayRun(findBrokerNode(survey, id)))
+  return brokers.value.filter(
+    ({ id, registered, droppedBy }) =>
+      !isKnownFalse(registered) && droppedBy === undefined && mayRun(findBrokerNode(survey, id)),
+  )
 }
 
 const hasMissedBroker = (survey: Survey): boolean =>

@@ -272,7 +272,7 @@ export const isCleanerEvent = ({ kind }: ReplicaLogEvent): boolean => kind === '
 export type WaitingCode =
   | 'Attaching' | 'ContainerCreating' | 'CrashLoopBackOff' | 'DirectoryInUse' | 'Masked' | 'NoContainer' | 'NodeLost'
   | 'NoNetwork' | 'NoPermission' | 'NotCreated' | 'PersistentVolumeClaim' | 'PortInUse' | 'ReadOnly' | 'Removing'
-  | 'Restarting' | 'ScaledDown' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost'
+  | 'Restarting' | 'ScaledDown' | 'StartError' | 'Terminating' | 'Unschedulable' | 'VolumeLost' | 'DiskStalled'
 
 /** Kubernetes has more reasons than those, as ImagePullBackOff. kdr passes them on as they are. */
 export const asWaitingCode = (reason: string): WaitingCode => reason as WaitingCode

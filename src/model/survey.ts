@@ -53,6 +53,8 @@ export interface SurveyedBroker {
   readonly uninformed?: true
   /** With `uninformed`: the id of the controller, whose log shows that its connections to this broker time out. */
   readonly cutOffFromController?: number
+  /** Set if the broker is silent, and the other brokers show that it hangs: the leaders whose ISRs it stays out of. */
+  readonly droppedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */
   readonly release?: string | null
   /** The end date of the certificate that it shows, if that is in the past. */

@@ -7,6 +7,7 @@
 import { compact } from '../collections.ts'
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type PreviewText, type Step, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
+import { hasCode } from '../errors.ts'
 import { joinTruncated, listNames } from '../judgement/findings.ts'
 import { strandedClaimsGuard } from '../judgement/guards/stranded-claims.ts'
 import { zooKeeperDiskGuard } from '../judgement/guards/zookeeper-disk.ts'
@@ -125,7 +126,10 @@ const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): StepPr
 export const buildStopStep = <T extends NodeTarget>(
   spec: NodeStepSpec<T, 'done' | 'expect'> & { readonly stop: Parameters<PlatformWriter['stop']>[1] } & Partial<
       Pick<WriteStepSpec<T>, 'done' | 'expect'>
-    >,
+    > & {
+      /** Called after each attempt, with whether the platform has killed the process in vain. */
+      readonly onStopEnd?: (hasSurvived: boolean) => void
+    },
 ): Step =>
   act<T>({
     ...spec,
@@ -136,7 +140,14 @@ export const buildStopStep = <T extends NodeTarget>(
       commands: [commands.stop(target.member, spec.stop.grace)],
     }),
     warnings: (now, { member }) => warnOfAutoscaler(now, [member]),
-    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, spec.stop, signal),
+    act: (world, { member, uid }, signal) =>
+      world.change.platform.stop({ name: member, uid }, spec.stop, signal).then(
+        () => spec.onStopEnd?.(false),
+        (error: unknown) => {
+          spec.onStopEnd?.(hasCode(error, 'not-stopped'))
+          throw error
+        },
+      ),
     expect: (now, target) => {
       const stopped = withNodeStopped(now, target.member)
       return spec.expect?.(stopped, target) ?? stopped

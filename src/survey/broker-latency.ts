@@ -10,6 +10,7 @@
 import { sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import type { SlowBroker } from '../model/client-view.ts'
+import { createSharedSignal } from '../ports/async.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Millis, seconds } from '../units.ts'
 import { type RequestScope, readKnown } from './requests.ts'
@@ -75,7 +76,7 @@ export const findSlowBrokers = async (
 ): Promise<readonly SlowBroker[]> => {
   const { clock, kafka, surveySignal } = scope
   const deadline = clock.monotonic() + timeout
-  const untilSurveyEnds = AbortSignal.any([surveySignal, surveyEnded])
+  const untilSurveyEnds = createSharedSignal(surveySignal, surveyEnded)
   const metadata = await readKnown(scope, timeout, 'Metadata', () => kafka.partialMetadata([], untilSurveyEnds))
   if (!metadata.known || metadata.value.brokers.length < 2) return []
 

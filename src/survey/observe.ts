@@ -21,6 +21,7 @@ import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { findFlappingBrokers } from './flapping.ts'
 import { readFullDiskUsage } from './full-disks.ts'
+import { findHungBrokers } from './hung-brokers.ts'
 import { checkControllersLead } from './leaderless-controllers.ts'
 import { readLogSignals } from './log-signals.ts'
 import { readMetadataVersion } from './metadata-version.ts'
@@ -47,6 +48,7 @@ import { ALL_SCHEMAS_TIMEOUT_MS, DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryV
 import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
 import { readTieredLogs } from './tiered-logs.ts'
+import { completeReassignments } from './znode-reassignments.ts'
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
@@ -203,6 +205,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
   const nextBudget = createBudgetFactory(ports.clock, settings)
   const nodeAnswers: SurveyContext['nodeAnswers'] = new Map()
   const hungUrls = new Set<string>()
+  const brokerWatches: SurveyContext['brokerWatches'] = new Map()
   return async (
     aspects: readonly SurveyAspect[],
     base: Survey | null,
@@ -227,6 +230,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       topics,
       nodeAnswers,
       hungUrls,
+      brokerWatches,
       unfinishedChecks: [],
       ...budget,
     }
@@ -249,6 +253,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const fullDiskUsage = suppressUnhandledRejection(readFullDiskUsage(context, discovered.members))
     const declarations = suppressUnhandledRejection(readDeclarations(context))
     const [brokers, partitions] = await readBrokersAndPartitions(context, discovered)
+    const reassigning = await completeReassignments(context, discovered, { brokers, partitions })
     const isStalled = async (id: number) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
@@ -256,9 +261,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       checkControllerActs(context, discovered, brokers).then((each) =>
         checkControllersLead(context, discovered.members, each),
       ),
-      findFlappingBrokers(context, discovered, brokers, partitions).then((each) =>
-        findCutOffBrokers(context, discovered, each),
-      ),
+      findFlappingBrokers(context, discovered, brokers, partitions)
+        .then((each) => findCutOffBrokers(context, discovered, each))
+        .then((each) => findHungBrokers(context, { ...discovered, reassigning }, each)),
       pendingDetails,
       pendingRegistry,
       readDisagreements(context, discovered, brokers),
@@ -272,7 +277,8 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       brokers: checkedBrokers,
       coordination,
       partitions,
-      ...pick(discovered, ['reassigning', 'groups', 'connect']),
+      reassigning,
+      ...pick(discovered, ['groups', 'connect']),
       ...omitUndefined({ capabilities: discovered.capabilities }),
       ...(settings.isAnonymous?.() === true && { isAnonymous: true }),
       ...details,

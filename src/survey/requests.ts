@@ -156,6 +156,16 @@ export const createTimeBudget = (
   }
 }
 
+/** What the other brokers last showed of a silent broker. */
+export interface BrokerWatch {
+  /** The partitions whose ISR lacks the broker. */
+  readonly dropped: readonly string[]
+  /** The offsets that rise only while the broker works. */
+  readonly offsets: ReadonlyMap<string, bigint>
+  /** The monotonic time from which the broker counts as hung, unless it shows a sign of work. */
+  readonly hangsFrom: Millis
+}
+
 export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly ports: ReadPorts
   readonly settings: SurveySettings
@@ -174,6 +184,8 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly nodeAnswers?: Map<string, { readonly at: Millis; readonly value: string | undefined }>
   /** The URLs of the registry that hung at their last request. All surveys of one taker share it. */
   readonly hungUrls?: Set<string>
+  /** The silent brokers that may hang, by id. All surveys of one taker share it. */
+  readonly brokerWatches?: Map<number, BrokerWatch>
   /** Filled by `noteIfUnread`. */
   readonly unfinishedChecks: UnfinishedCheck[]
 }

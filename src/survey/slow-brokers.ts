@@ -7,6 +7,7 @@ import { onCode } from '../errors.ts'
 import { isKnownAs, isKnownTrue, isUnknownBecause, valueOrSafeChoice } from '../model/known.ts'
 import { isNodeDown } from '../model/node.ts'
 import { findNodeByName, mayBeElecting, type Survey } from '../model/survey.ts'
+import { createSharedSignal } from '../ports/async.ts'
 import type { BrokerPing } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -82,7 +83,7 @@ const hasAnswered = ({ answer, certificateExpiredAt }: BrokerPing): boolean =>
  */
 const waitForAnswers = async ({ clock, kafka }: SlowAccess, endpoints: readonly string[], limit: AbortSignal) => {
   const ended = new AbortController()
-  const signal = AbortSignal.any([limit, ended.signal])
+  const signal = createSharedSignal(limit, ended.signal)
   const isAnyListed = async () =>
     (await kafka.partialMetadata([], signal)).brokers.some(({ endpoint }) => endpoints.includes(endpoint))
   return Promise.race([

@@ -1,4 +1,5 @@
 // Every contract on the simulation, in both modes: it is only worth what this shows.
+import { getDisasters } from '../simulated/disasters.ts'
 import { createSimulation } from '../simulated/simulation.ts'
 import { describeClockContract } from './clock.contract.ts'
 import { describeCoordinationContract } from './coordination.contract.ts'
@@ -13,6 +14,7 @@ import { describeRebuildContract } from './rebuild.contract.ts'
 import { describeRegistryContract } from './registry.contract.ts'
 import { describeRemovedSegmentsContract } from './removed-segments.contract.ts'
 import { describeLockContract, describeRunStoreContract, LOCK_TARGET } from './run-store.contract.ts'
+import { describeStalledDiskContract } from './stalled-disk.contract.ts'
 import { describeStatefulSetContract } from './stateful-set.contract.ts'
 import type { ClusterSubject } from './subject.ts'
 
@@ -26,6 +28,11 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
   describeKafkaRawContract(name, setUp)
   describeDegradedKafkaContract(name, setUp)
   describeRemovedSegmentsContract(name, setUp)
+  describeStalledDiskContract(name, async () => {
+    const simulation = createSimulation({ seed: 7, mode })
+    const stallDisk = (isStalled: boolean) => getDisasters(simulation).stallDisk('kafka2', isStalled)
+    return { mode, ...simulation, stallDisk, openProducer: () => simulation.write.probe }
+  })
   if (mode === 'zookeeper') describeCoordinationContract(name, setUp)
   const applications = [{ name: 'billing', topic: 'bills', replicas: 2 }]
   describeRebuildContract(name, async () => ({

@@ -98,6 +98,10 @@ export interface Disasters {
    * again.
    */
   failDirectory(node: string, broken: boolean): void
+  /** No write to the disk of this broker returns, until the stall ends. The broker keeps its registration. */
+  stallDisk(node: string, isStalled: boolean): void
+  /** The network drops kdr's packets to this broker. The other nodes and the clients still reach it. */
+  hideFromKdr(node: string, isHidden: boolean): void
   /** Fills a disk of a broker: see `DiskFillOptions`. */
   fill(node: string, filling: DiskFillOptions): void
   /** Sends clients to an address where no program listens. The brokers still reach each other. */
@@ -186,6 +190,14 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
       throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
     Object.assign(secondLogDir, { broken, offline: broken || secondLogDir.offline })
     reconcileCluster(cluster)
+  },
+  stallDisk: (name, isStalled) => {
+    getSimNode(cluster, name).isDiskStalled = isStalled
+    cluster.ensemble.reconcile()
+    reconcileCluster(cluster)
+  },
+  hideFromKdr: (name, isHidden) => {
+    getSimNode(cluster, name).isHiddenFromKdr = isHidden
   },
   fill: (name, filling) => fillSimDisk(cluster, getSimNode(cluster, name), filling),
   mislead: (name, misled) => {

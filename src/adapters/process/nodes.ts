@@ -9,10 +9,12 @@ import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode, WaitingReason } from '../../model/node.ts'
 import { poll } from '../../ports/retry.ts'
 import type { Millis } from '../../units.ts'
+import { STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
 import { systemClock } from '../system/clock.ts'
 import { keepsClusterData } from '../system/platforms.ts'
 import { canConnect } from '../system/streams.ts'
 import { findNodeProcess, type NodeProcess, type ProcessTableRow, readProcessTable } from './process-table.ts'
+import { buildStalledVolumes, hasStalledDisk, isKilledButAlive } from './stalled-disk.ts'
 import { readProcessLastExit } from './start-script.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 import {
@@ -80,8 +82,9 @@ const findDirectoryLock = async (path: string, locks: string): Promise<WaitingRe
   if (file === null) return null
   const line = locks.split('\n').find((each) => each.includes(` ${formatDevice(file.dev)}:${file.ino} `))
   const pid = /WRITE\s+(\d+)/.exec(line ?? '')?.[1]
-  return line === undefined
-    ? null
+  if (line === undefined) return null
+  return pid !== undefined && isKilledButAlive(Number(pid))
+    ? { reason: 'DiskStalled', message: `process ${pid} was killed, but still waits in the kernel, and locks ${path}` }
     : { reason: 'DirectoryInUse', message: `process ${pid ?? 'unknown'} holds the lock of ${path}` }
 }
 
@@ -111,14 +114,16 @@ const PROCESS_TABLE_SOURCE = 'process table'
 const getWaitingReason = async (
   node: ProcessNode,
   properties: ReadonlyMap<string, string>,
+  isStalled: boolean,
 ): Promise<ClusterNode['waiting']> => {
   if (!keepsClusterData(node)) return known(null, 'this machine')
-  const blocker =
-    (await findUnusableDirectory(resolveLogDirs(properties, node).paths)) ?? (await findBusyPort(node, properties))
-  return known(
-    blocker === null || findNodeProcess(await readProcessTable(), node) !== null ? null : blocker,
-    'this machine',
-  )
+  const { paths } = resolveLogDirs(properties, node)
+  if (isStalled)
+    return known({ reason: 'DiskStalled', message: `${paths.join(', ')}: ${STALLED_DISK_REASON}` }, 'this machine')
+  const blocker = (await findUnusableDirectory(paths)) ?? (await findBusyPort(node, properties))
+  const isOwnUse = async () =>
+    blocker?.reason !== 'DiskStalled' && findNodeProcess(await readProcessTable(), node) !== null
+  return known(blocker === null || (await isOwnUse()) ? null : blocker, 'this machine')
 }
 
 const getProcessNodeState = (running: NodeProcess | null): 'stopped' | 'paused' | 'pending' | 'running' => {
@@ -131,24 +136,31 @@ const getProcessNodeState = (running: NodeProcess | null): 'stopped' | 'paused' 
 
 const readProcessNode = async (
   node: ProcessNode,
-  running: NodeProcess | null,
+  table: readonly ProcessTableRow[],
   folders: DiskFolders,
 ): Promise<ClusterNode> => {
-  const properties = await readNodeProperties(node)
+  const [properties, isStalled] = await Promise.all([readNodeProperties(node), hasStalledDisk(node)])
+  const found = findNodeProcess(table, node)
+  const waiting =
+    found === null || isScriptIdle(table, node)
+      ? await getWaitingReason(node, properties, isStalled)
+      : known(null, PROCESS_TABLE_SOURCE)
+  // The start script outlives a killed server for as long as the disk holds one of its threads.
+  const running = waiting.known && waiting.value?.reason === 'DiskStalled' ? null : found
   const zookeeperConnect = node.roles.includes('broker') ? properties.get('zookeeper.connect') : undefined
-  const volumes = await readProcessVolumes(node, folders)
+  const volumes = isStalled ? await buildStalledVolumes(node) : await readProcessVolumes(node, folders)
   const state = getProcessNodeState(running)
 
   return {
     name: node.name,
     roles: node.roles,
-    id: await readProcessNodeId(node, volumes),
+    id: await readProcessNodeId(node, isStalled ? [] : volumes),
     uid: known(running?.uid ?? null, PROCESS_TABLE_SOURCE),
     state: known(state, PROCESS_TABLE_SOURCE),
     startedAt: known(running?.startedAt ?? null, PROCESS_TABLE_SOURCE),
     restarts: known(0, 'nothing restarts a local process by itself'),
     lastExit: await readProcessLastExit(node, running !== null && !running.shell),
-    waiting: running === null ? await getWaitingReason(node, properties) : known(null, PROCESS_TABLE_SOURCE),
+    waiting,
     restartPolicy: 'never',
     machine: known(hostname(), 'this machine'),
     nodeTrouble: known(null, 'this machine'),
@@ -179,5 +191,5 @@ export const listProcessNodes = async (state: ProcessState): Promise<readonly Cl
     timeout: SCRIPT_SETTLE_MS,
   })
   const folders = getDiskFolders(state)
-  return Promise.all(state.nodes.map((node) => readProcessNode(node, findNodeProcess(table, node), folders)))
+  return Promise.all(state.nodes.map((node) => readProcessNode(node, table, folders)))
 }

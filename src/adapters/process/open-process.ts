@@ -18,6 +18,7 @@ import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.t
 import { createLocalInstaller, installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog, listLocalMetadataDir, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
+import { stalledDiskError } from '../log-dir/stalled-disk.ts'
 import { sortMetadataDirFirst } from '../nodes/environment.ts'
 import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
 import { startProgram } from '../system/programs.ts'
@@ -28,6 +29,7 @@ import { readNodeProcess, recheckNodeProcess, startNodeProcess, stopNodeProcess 
 import { planStartFormat } from './formatting.ts'
 import { listProcessNodes } from './nodes.ts'
 import { deployProcessCluster, planProcessDeployment } from './rebuild.ts'
+import { hasStalledDisk } from './stalled-disk.ts'
 import { getNodeLogPath, readFileTail } from './start-script.ts'
 import {
   getDiskFolders,
@@ -81,8 +83,12 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     throw unknownNodeNameError(state.cluster, name, state.nodes)
   }
 
+  /** Returns the node's data directories. Throws `data-unreachable` if a read of them would hang. */
   const listDataDirs = (nodeName: string, signal: AbortSignal) =>
-    unlessCancelled(signal, () => listNodeDataDirs(getNode(nodeName)))
+    unlessCancelled(signal, async () => {
+      if (await hasStalledDisk(getNode(nodeName))) throw stalledDiskError(nodeName)
+      return listNodeDataDirs(getNode(nodeName))
+    })
 
   const save = (next: ProcessState) => {
     writeProcessState(stateFile, next)
@@ -131,8 +137,8 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
       ).flat()
     },
     dataFiles: async (nodeName, paths, signal) => {
-      // This throws for an unknown name.
-      getNode(nodeName)
+      // This throws for an unknown name, and for a stalled disk.
+      await listDataDirs(nodeName, signal)
       return readDataFilesByShell(openLocalShell(signal), paths)
     },
     moveAside: async (ref, entries, signal) => {

@@ -257,9 +257,9 @@ export class SimCluster {
     return node !== undefined && isNodeUp(node)
   }
 
-  /** Whether the network lets one of two brokers fetch from the other. */
+  /** Whether the network and their disks let one of two brokers fetch from the other. */
   areConnected(follower: number, leader: number): boolean {
-    return !this.isolated.has(follower) && !this.isolated.has(leader)
+    return [follower, leader].every((id) => !this.isolated.has(id) && !this.broker(id)?.isDiskStalled)
   }
 
   /** Returns whether the broker is registered and not shutting down. A broker that died a moment ago is still live. */

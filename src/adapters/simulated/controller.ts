@@ -116,7 +116,7 @@ export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): vo
   if (partition.leader < 0 || !cluster.isUp(partition.leader)) return
   const leader = cluster.getLog(partition.leader, partition)
   for (const id of partition.isr) {
-    if (id === partition.leader || !cluster.isUp(id)) continue
+    if (id === partition.leader || !(cluster.isUp(id) || cluster.broker(id)?.isDiskStalled)) continue
     if (cluster.areConnected(id, partition.leader)) cluster.getLog(id, partition).follow(leader, cluster.now)
     else scheduleIsrShrink(cluster, partition, id)
   }
@@ -191,7 +191,7 @@ const chooseFromElr = (cluster: SimCluster, partition: SimPartition): number | u
 
 /** Lets running replicas outside the ISR catch up and rejoin it after a random delay. */
 const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => {
-  if (partition.leader < 0) return
+  if (partition.leader < 0 || cluster.broker(partition.leader)?.isDiskStalled) return
   for (const id of partition.replicas) {
     const key = toReplicaKey(partition, id)
     const canFetch = cluster.isUp(id) && cluster.hosts(id, partition) && !cluster.hooks.hasFailedDir(id)

@@ -19,7 +19,7 @@ import type { Instant, Millis } from '../../units.ts'
 import { sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
 import { getAppendStatus, getSimHighWatermark, type PendingAppend, simKafkaError } from './controller.ts'
-import { isNodeUp, type SimNode, type SimPartition, type SimRecord } from './state.ts'
+import { isNodeUp, isSilentToKdr, type SimNode, type SimPartition, type SimRecord } from './state.ts'
 import { classifyTransactions, listOpenProducers } from './transactions.ts'
 
 /** How long a client waits for a silent broker before it uses the others' answers. */
@@ -31,9 +31,11 @@ export const waitForClientTimeout = async (cluster: SimCluster, signal: AbortSig
 
 /** Returns a broker that answers. Throws `no-broker-answered`, like a client that has tried all of them. */
 export const connectToAnyBroker = async (cluster: SimCluster, signal: AbortSignal): Promise<SimNode> => {
-  const up = cluster.brokers.find((broker) => isNodeUp(broker) && broker.refusing === undefined)
+  const up = cluster.brokers.find(
+    (broker) => isNodeUp(broker) && broker.refusing === undefined && !isSilentToKdr(broker),
+  )
   if (up !== undefined) return up
-  if (cluster.brokers.some((broker) => broker.state === 'paused')) await waitForClientTimeout(cluster, signal)
+  if (cluster.brokers.some(isSilentToKdr)) await waitForClientTimeout(cluster, signal)
   throw new KdrError(`no broker of ${cluster.name} answered`, {
     code: 'no-broker-answered',
     hint: advise`see ${kdrNext('diagnose')}`,
@@ -49,7 +51,7 @@ export const findConnectError = async (
   const node = cluster.broker(id)
   if (node === undefined || node.state === 'stopped' || node.misadvertised || node.refusing !== undefined)
     return `broker ${id} refused the connection`
-  if (node.state === 'paused') {
+  if (isSilentToKdr(node)) {
     await waitForClientTimeout(cluster, signal)
     return `broker ${id} did not answer in time`
   }
@@ -64,7 +66,7 @@ export const connectToBroker = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const node = cluster.broker(id)
-  const isSilent = node?.state === 'paused' && !node.misadvertised && node.refusing === undefined
+  const isSilent = node !== undefined && isSilentToKdr(node) && !node.misadvertised && node.refusing === undefined
   const why = await findConnectError(cluster, id, signal)
   if (why !== null) throw new KdrError(`${what}: ${why}`, { code: isSilent ? 'broker-silent' : 'broker-refused' })
 }

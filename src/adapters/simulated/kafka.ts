@@ -76,6 +76,7 @@ import { describeSimGroup } from './registry.ts'
 import {
   getAdvertisedAddress,
   isActiveInQuorum,
+  isSilentToKdr,
   type SimNode,
   type SimPartition,
   type SimRecordInput,
@@ -230,7 +231,8 @@ const readControllerMetadata = (cluster: SimCluster, controllers: readonly strin
  */
 const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSignal): Promise<BrokerPing> => {
   const node = cluster.brokers.find((broker) => broker.address === endpoint)
-  if (node === undefined || node.state === 'stopped' || (node.state === 'running' && !node.serving))
+  const isListening = node?.state === 'paused' || node?.serving === true
+  if (node === undefined || !(isListening || node.isHiddenFromKdr))
     return { endpoint, answer: 'refused', id: null, detail: `connect ECONNREFUSED ${endpoint}` }
   if (node.refusing?.cause === 'certificate')
     return {
@@ -241,7 +243,7 @@ const pingBroker = async (cluster: SimCluster, endpoint: string, signal: AbortSi
       certificateExpiredAt: node.refusing.since,
     }
   if (node.refusing?.cause === 'open-files' && node.state === 'running') appendLog(cluster, node, OPEN_FILES_LOG)
-  if (node.state === 'paused' || node.refusing !== undefined || cluster.hooks.pingIsLost()) {
+  if (isSilentToKdr(node) || node.refusing !== undefined || cluster.hooks.pingIsLost()) {
     await waitForClientTimeout(cluster, signal)
     return { endpoint, answer: 'silent', id: null, detail: 'no answer to ApiVersions in time', timedOut: true }
   }
@@ -471,8 +473,8 @@ export const produceSimRecords = async (
     throw new KdrError(`${what}: the partition has no leader`, { code: 'no-leader' })
 
   const leader = cluster.broker(partition.leader)
-  if (leader?.state === 'paused') {
-    await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => leader.state !== 'paused')
+  if (leader !== undefined && isSilentToKdr(leader)) {
+    await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => !isSilentToKdr(leader))
     throw new KdrError(`${what}: broker ${leader.id} did not answer in time`, { code: 'broker-silent' })
   }
   if (!cluster.isUp(partition.leader) || leader?.misadvertised === true || leader?.refusing !== undefined)

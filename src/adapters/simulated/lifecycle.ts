@@ -54,11 +54,13 @@ export const appendLog = (cluster: SimCluster, node: SimNode, lines: readonly st
   for (const line of lines) node.log.push(/^[A-Z]+ /.test(line) ? `${formatLog4jTime(cluster.now)} ${line}` : line)
 }
 
-/** Runs `then` after `delayMs`, unless the node's current process has ended or hangs by then. */
+/** Runs `then` after `delayMs`, unless the node's current process has ended or hangs by then. A stalled disk delays it. */
 const scheduleWhileRunning = (cluster: SimCluster, node: SimNode, delayMs: number, then: () => void): void => {
   const boot = node.boot
   cluster.time.after(delayMs, () => {
-    if (node.boot === boot && node.state === 'running') then()
+    if (node.boot !== boot || node.state !== 'running') return
+    if (node.isDiskStalled) scheduleWhileRunning(cluster, node, 1000, then)
+    else then()
   })
 }
 

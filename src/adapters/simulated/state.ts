@@ -151,6 +151,13 @@ export interface SimNode {
    * replication, still work.
    */
   refusing?: { readonly cause: 'certificate' | 'open-files'; readonly since: Instant } | undefined
+  /**
+   * Whether no write to the broker's disk returns. The broker keeps its session, but answers no request, copies no
+   * record, and finishes neither a start nor a shutdown.
+   */
+  isDiskStalled?: boolean
+  /** Whether the network drops kdr's packets to this broker. The other nodes and the clients reach it. */
+  isHiddenFromKdr?: boolean
   /** When the node's machine was last booted. If it is omitted, the cluster's `poweredSince` holds. */
   poweredSince?: Instant
   /** Whether the broker's id is lost, so that neither its settings nor its disk show it. */
@@ -214,10 +221,15 @@ export const listSimRoles = ({ role, combined }: SimNode): readonly SimNode['rol
   combined ? [role, 'controller'] : [role]
 
 /** Whether the node runs and reaches the others of its quorum. */
-export const isActiveInQuorum = (node: SimNode): boolean => node.state === 'running' && !node.cutOff && node.voting
+export const isActiveInQuorum = (node: SimNode): boolean =>
+  node.state === 'running' && !node.cutOff && node.voting && !node.isDiskStalled
 
 /** Whether the node runs and answers now. */
-export const isNodeUp = (node: SimNode): boolean => node.state === 'running' && node.serving
+export const isNodeUp = (node: SimNode): boolean => node.state === 'running' && node.serving && !node.isDiskStalled
+
+/** Whether kdr's requests to the broker time out. */
+export const isSilentToKdr = ({ state, serving, isDiskStalled, isHiddenFromKdr }: SimNode): boolean =>
+  state === 'paused' || isHiddenFromKdr === true || (serving && isDiskStalled === true)
 
 export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly topic: string } & Partial<
     Pick<SimApplication, 'replicas' | 'neverReady'>

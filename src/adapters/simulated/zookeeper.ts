@@ -12,7 +12,7 @@ import type { ZNode, ZNodeReader, ZooKeeperReader, ZooKeeperWriter } from '../..
 import { applyChroot } from '../zookeeper/open-zookeeper.ts'
 import { encodeJuteBytes, encodeJuteInt } from '../zookeeper/protocol.ts'
 import type { SimCluster } from './cluster.ts'
-import { reconcileCluster } from './controller.ts'
+import { excludeIds, reconcileCluster } from './controller.ts'
 import { requestEach, waitForClientTimeout } from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
@@ -90,8 +90,21 @@ const buildTopicZnode = (cluster: SimCluster, pathParts: readonly string[]): Sim
   if (topic === undefined) return null
   if (folder === undefined) {
     const partitions = Object.fromEntries(topic.partitions.map((partition) => [partition.index, partition.replicas]))
+    const listMoving = (side: 'from' | 'to', other: 'from' | 'to') =>
+      Object.fromEntries(
+        topic.partitions.flatMap(({ index, moving }) =>
+          moving ? [[index, excludeIds(moving[side], moving[other])]] : [],
+        ),
+      )
+    const [removing, adding] = [listMoving('from', 'to'), listMoving('to', 'from')]
     return {
-      data: JSON.stringify({ removing_replicas: {}, partitions, topic_id: topic.id, adding_replicas: {}, version: 3 }),
+      data: JSON.stringify({
+        removing_replicas: removing,
+        partitions,
+        topic_id: topic.id,
+        adding_replicas: adding,
+        version: 3,
+      }),
       czxid: topic.czxid,
     }
   }

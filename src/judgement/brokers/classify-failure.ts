@@ -40,6 +40,7 @@ import {
   toObstacleFailure,
 } from './failure-rules.ts'
 import { describeOldRevision, findBadRollout } from './rollouts.ts'
+import { adviseOnSilentBroker } from './silent-broker.ts'
 import {
   describeRepeatedError,
   findConnectionFailure,
@@ -47,7 +48,9 @@ import {
   getBrokerStatus,
   hasQuorum,
   isBrokerUp,
+  isHungWhileRegistered,
   isQuorumLost,
+  isSilentWithoutProof,
   listFailedLogDirs,
 } from './status.ts'
 
@@ -239,8 +242,13 @@ const classifyByPause: FailureRule = ({ node, status }) =>
 
 /** Classifies a broker whose process runs, but which does not serve. */
 const classifyRunning: FailureRule = (facts) => {
-  const { node, status } = facts
+  const { survey, broker, node, status } = facts
   if (!facts.running) return null
+  // A broker registers only after it has recovered its logs.
+  if (isHungWhileRegistered(survey, broker.id)) return buildFailure('hung', 'yes', status.because, null, node.state.by)
+  if (isSilentWithoutProof(survey, broker.id))
+    return buildFailure('unknown', 'no', status.because, adviseOnSilentBroker(broker.id), node.state.by)
+
   const recovery = findLogSignal(facts, 'log-recovery')
   if (recovery !== undefined)
     return buildFailure(
@@ -257,8 +265,7 @@ const classifyRunning: FailureRule = (facts) => {
       'unknown',
       'no',
       status.because,
-      advise`check the network, TLS and login between kdr and the broker: ${kdr('doctor')}.
-        If the broker hangs, its registration soon expires, and ${kdr('diagnose')} prints its recovery`,
+      advise`check the network, TLS and login between kdr and the broker: ${kdr('doctor')}`,
       node.state.by,
     )
   // A broker that answers requests has finished recovering its logs, so waiting does not help.
@@ -451,15 +458,18 @@ const explainByRollout = ({ survey, node, running }: FailureFacts, failure: Brok
   return buildFailure('fatal-start-up', running ? 'wait' : 'yes', because, instead, node.state.by)
 }
 
+const ORDERED_RESTART = { restart: 'yes', instead: 'kdr restarts it, because --broker names it' } as const
+
 const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
   buildFailure('unknown', 'no', because, adviseDoctor(), source)
 
 /**
  * Returns why a broker has failed, and whether to restart it. The first rule that recognises a failure decides, and
  * only the log of the broker's latest process counts. A healthy broker gets the kind `healthy` and may be restarted,
- * unless a problem of its disks would keep it from starting again.
+ * unless a problem of its disks would keep it from starting again. With `mayStopSilent`, the same holds for a silent
+ * broker of which kdr cannot tell whether it hangs.
  */
-export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
+export const classifyFailure = (survey: Survey, id: number, { mayStopSilent = false } = {}): BrokerFailure => {
   const broker = findBrokerById(survey, id)
   if (broker === undefined)
     return buildUnknownFailure(
@@ -498,7 +508,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
 
   for (const rule of FAILURE_RULES) {
     const found = rule(facts)
-    const verdict = found && explainByRollout(facts, found)
+    const isOrdered = mayStopSilent && found?.kind === 'unknown' && isSilentWithoutProof(survey, id)
+    const verdict = found && explainByRollout(facts, isOrdered ? { ...found, ...ORDERED_RESTART } : found)
     if (verdict !== null) return { ...verdict, evidence: [...verdict.evidence, ...status.evidence] }
   }
   return buildUnknownFailure(status.because, node.state.by)

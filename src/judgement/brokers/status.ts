@@ -1,6 +1,7 @@
 // Decides whether one broker is up, and which of its log directories have failed. A broker that kdr cannot reach is not
-// necessarily down: that needs a second source, either the platform or a quorum that no longer has the broker
-// registered. Without one, its status is unknown.
+// necessarily down: that needs a second source. This is the platform, a quorum that no longer has the broker
+// registered, or the brokers that have dropped it from their ISRs. Without one, its status is unknown.
+import { nameBrokers } from '../../model/broker-names.ts'
 import { isFullVolume } from '../../model/disks.ts'
 import {
   explainUnread,
@@ -159,6 +160,10 @@ const explainMissingMetadata = ({ cutOffFromController: controller }: SurveyedBr
 export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: ClusterNode): string | null =>
   first === undefined ? null : `the log of ${name} repeats "${first.text}"`
 
+/** Returns the brokers that show this silent broker to be hung. A dry run may predict that it has stopped or answers. */
+const listWitnesses = ({ droppedBy = [], registered, reachable }: SurveyedBroker): readonly number[] =>
+  isKnownTrue(registered) && isUnknownBecause(reachable, 'timeout') ? droppedBy : []
+
 /**
  * Decides the status of a broker whose process runs. `broker.uninformed` means that the broker has not received any
  * metadata from a controller since its start.
@@ -196,6 +201,13 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   // A broker registers and opens its port before it answers there.
   if (isJustStarted && isUnknownBecause(broker.reachable, 'timeout') && isKnownTrue(broker.registered))
     return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and does not answer yet` }
+  const witnesses = listWitnesses(broker)
+  if (witnesses.length > 0) {
+    const because =
+      `${name} hangs, perhaps on a stalled disk: it is registered and leads partitions, but does not answer, ` +
+      `and stays out of the ISRs of ${nameBrokers(witnesses)}`
+    return { status: 'hung', because }
+  }
 
   const doubtful = !broker.registered.known ? broker.registered : broker.reachable
   const why = doubtful.known ? 'it is registered but refuses connections' : doubtful.why
@@ -305,8 +317,7 @@ export const findMissingMetadataReason = (survey: Survey, id: number): string | 
 
 /**
  * Returns the status of a broker, with the reason and the evidence. Two sources must agree on up or down. A registered
- * broker that runs but does not answer stays unknown until its registration expires, unless its certificate or its log
- * shows why.
+ * broker that runs but does not answer is unknown, unless its certificate, its log or the other brokers show more.
  */
 export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
   if (!survey.brokers.known)
@@ -321,6 +332,24 @@ export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
 }
 
 export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'
+
+/** Whether the other brokers show that the broker hangs. It keeps its registration, and so its leaderships. */
+export const isHungWhileRegistered = (survey: Survey, id: number): boolean => {
+  const broker = findBrokerById(survey, id)
+  if (broker === undefined || listWitnesses(broker).length === 0 || isOutOfService(survey, id)) return false
+  return getBrokerStatus(survey, id).status === 'hung' && findConnectionFailure(survey, id) === null
+}
+
+/**
+ * Whether the broker runs and is registered, and kdr cannot tell why it does not answer. A broker that hangs in its
+ * shutdown refuses connections.
+ */
+export const isSilentWithoutProof = (survey: Survey, id: number): boolean => {
+  const [broker, node] = [findBrokerById(survey, id), findBrokerNode(survey, id)]
+  if (broker === undefined || node === undefined || !isKnownAs(node.state, 'running')) return false
+  const isSilent = isUnknownBecause(broker.reachable, 'timeout') || isKnownFalse(broker.reachable)
+  return isSilent && isKnownTrue(broker.registered) && getBrokerStatus(survey, id).status === 'unknown'
+}
 
 /** Names the first of these brokers that is neither known to be up nor known not to be. Null if there is none. */
 export const findUnknownStatus = (survey: Survey, ids: readonly number[]): UnreadFact | null => {

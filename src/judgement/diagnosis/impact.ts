@@ -1,6 +1,7 @@
 // Computes how a failure affects clients. It counts the partitions that have no leader, refuse writes with acks=all, or
 // lack replicas, and names their topics.
 
+import { groupBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
@@ -8,7 +9,14 @@ import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionT
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { listCutOffBrokers } from '../brokers/cut-off.ts'
-import { getBrokerStatus, isOutOfService, isQuorumLost, servesOldConnections } from '../brokers/status.ts'
+import {
+  getBrokerStatus,
+  isBrokerUp,
+  isHungWhileRegistered,
+  isOutOfService,
+  isQuorumLost,
+  servesOldConnections,
+} from '../brokers/status.ts'
 import { joinTruncated } from '../findings.ts'
 import { isMisadvertised } from '../survey-views.ts'
 import type { ClientFinding } from './client-findings.ts'
@@ -67,6 +75,9 @@ const classifyPartition = (
   if (inSyncCount < row.replicas.length) return minIsr.known ? 'underReplicated' : 'unknown'
   return unconfirmed.has(row.leader) ? 'unknown' : 'fine'
 }
+
+const listNotServing = (survey: Survey, ids: readonly number[]): Set<number> =>
+  new Set(ids.filter((id) => isOutOfService(survey, id) || isHungWhileRegistered(survey, id)))
 
 const UNCONNECTABLE_LEADER = 'a leader that kdr cannot connect to (old connections may still work)'
 const LOCKOUT_IMPACT =
@@ -160,7 +171,7 @@ const computePartitionImpact = (
     return buildUncountedImpact('unknown', servesOldMetadata ? NO_QUORUM_IMPACT : `not known: ${survey.partitions.why}`)
 
   const table = survey.partitions.value
-  const outOfService = new Set(ids.filter((id) => isOutOfService(survey, id)))
+  const outOfService = listNotServing(survey, ids)
   const misadvertised = new Set(survey.brokers.value.filter(isMisadvertised).map(({ id }) => id))
   const unconfirmed = new Set(ids.filter((id) => status.get(id) !== 'up' && !outOfService.has(id)))
   const denied = new Set(survey.deniedPartitions?.map(({ partition }) => partition))
@@ -219,4 +230,24 @@ export const computeClientImpact = (
     level: 'affected',
     text: `writes with acks=1 to ${nameBrokers(cutOff)} may be lost; ${impact.text}`,
   }
+}
+
+/** Says in a sentence whether clients can do without the brokers that are not up. */
+export const describeClientAccess = (survey: Survey): string => {
+  if (!hasFacts(survey, 'brokers', 'partitions')) return 'kdr cannot tell whether clients work'
+  const ids = listAllBrokerIds(survey)
+  const outOfService = listNotServing(survey, ids)
+  const unconfirmed = new Set(ids.filter((id) => !isBrokerUp(survey, id) && !outOfService.has(id)))
+  const table = survey.partitions.value
+  const rows = groupBy([...table.rows()], (row) => {
+    const problem = classifyPartition(row, table, outOfService, unconfirmed)
+    if (problem === 'leaderless' || problem === 'refusingWrites') return 'failing'
+    return problem === 'unknown' || row.isr.some((id) => unconfirmed.has(id)) ? 'unknown' : 'working'
+  })
+  const count = (some: readonly PartitionRow[]) =>
+    `${some.length} of ${plural(table.size, 'partition')} (${joinTruncated(some.map(formatPartition), 3)})`
+  const [failing, unknown] = [rows.get('failing'), rows.get('unknown')]
+  if (failing !== undefined) return `Some clients do not work: they cannot write to ${count(failing)}`
+  if (unknown !== undefined) return `kdr cannot tell whether clients can write to ${count(unknown)}`
+  return 'Clients can work: every partition has a leader that answers, and enough in-sync replicas'
 }

@@ -21,7 +21,8 @@ import {
   type Verdict,
 } from '../../model/survey.ts'
 import { planConnectionRepair } from '../brokers/connection-repair.ts'
-import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
+import { adviseDiskRepair, silentAwareMinIsrGuard } from '../brokers/silent-broker.ts'
+import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode, isHungWhileRegistered } from '../brokers/status.ts'
 import {
   type CheckOutcome,
   evidenceAgainst,
@@ -289,15 +290,30 @@ const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
   return down.length > 0 && isOnlyCause ? `${adviseNetworkCheck(links)}. If the network works, restart with` : null
 }
 
+/** Returns the repair by hand if only hung brokers are down, and the guard `min-isr` would refuse their stop. */
+const adviseOnUnstoppableBrokers = (facts: DiagnosisFacts): Message | null => {
+  const { down } = groupBrokersNotUp(facts)
+  const [broker] = down
+  if (broker === undefined || !down.every((id) => isHungWhileRegistered(facts.survey, id))) return null
+  if (down.length > 1) return `${adviseDiskRepair(down)}: kdr stops no registered broker while another one is down`
+  // The recovery itself says how to force a refusal, and asks again for a fact that it lacks.
+  const refusal = silentAwareMinIsrGuard()
+    .check(facts.survey, { broker })
+    .find(({ force, lacksData }) => force === null && !lacksData)
+  return refusal === undefined ? null : advise`${refusal.because}: ${refusal.instead}`
+}
+
 /**
  * Returns what a person has to do before the command `kdr recover ...recovery` can help. This concerns brokers that run
- * but are unusable because of a certificate, the network or too many open files. Otherwise the result is empty.
+ * but are unusable because of a certificate, the network, too many open files or a stalled disk. Otherwise the result is empty.
  */
 export const adviseBeforeRestart = (facts: DiagnosisFacts, recovery: readonly string[]): Partial<RuleResult> => {
   const command = ['recover', ...recovery]
   const repair = planConnectionRepair(facts.survey)
   if (repair !== null)
     return { advice: repair.advice, ...(repair.flags !== null && { command: [...command, ...repair.flags] }) }
+  const byHand = adviseOnUnstoppableBrokers(facts)
+  if (byHand !== null) return { advice: byHand }
   const network = adviseOnCutOffBrokers(facts)
   return network === null ? {} : { advice: network, command }
 }

@@ -7,6 +7,7 @@ import { advise, adviseDoctor, adviseLongerTimeout, kdr, kdrNext, type Message }
 import { isDenied, isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
+import { findSilentBrokerAdvice } from '../brokers/silent-broker.ts'
 import { getZooKeeperView } from '../survey-views.ts'
 import { findUnknownRoles, formatRolesHint } from '../unknown-roles.ts'
 import type { DiagnosisFacts } from './rules.ts'
@@ -124,6 +125,9 @@ const findAccessHint = (survey: Survey): Message => {
 
   const roles = findUnknownRoles(survey)
   if (roles !== null) return `${formatRolesHint(roles)}. ${roles.why}`
+  const aboutSilentBroker = findSilentBrokerAdvice(survey)
+  if (aboutSilentBroker !== null) return aboutSilentBroker
+
   const ofBrokers = brokers.known
     ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
     : []

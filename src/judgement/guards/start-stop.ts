@@ -15,7 +15,8 @@ import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting, listNodesStartedWith } from '../../model/node.ts'
 import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
-import { hasQuorum } from '../brokers/status.ts'
+import { silentAwareMinIsrGuard } from '../brokers/silent-broker.ts'
+import { hasQuorum, isHungWhileRegistered } from '../brokers/status.ts'
 import {
   type BrokerTarget,
   buildRefusal,
@@ -37,6 +38,7 @@ import { judgeBrokerVote, judgeVoterStop, listVotersBlockingStop } from '../quor
 import { getKraftView, getZooKeeperView, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, prefixRefusals, type Refusals } from './define.ts'
 import {
+  type BrokerSurvey,
   checkCombinedNodeMinIsr,
   checkDiskBeforeRestart,
   checkNotServing,
@@ -48,7 +50,6 @@ import {
   hasQuorumRole,
   labelBroker,
   listUncleanInConfig,
-  minIsrGuard,
   noEmptyDiskLeaderGuard,
   uncleanKnownGuard,
 } from './partitions.ts'
@@ -192,14 +193,21 @@ const buildStopGuards = <T extends BrokerTarget>(replicaGuard: Guard<T>): readon
 ]
 
 /** Returns the guards for the stop of a broker, including one that hangs. */
-export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(minIsrGuard())
+export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
+  buildStopGuards(silentAwareMinIsrGuard())
+
+/** A hung broker that is still registered is stopped under the same conditions as one that serves. */
+const checkStopInOutage = (now: BrokerSurvey, target: BrokerTarget): Refusals =>
+  isHungWhileRegistered(now, target.broker)
+    ? silentAwareMinIsrGuard().check(now, target)
+    : checkNotSurvivor(now, target)
 
 /**
  * Returns the guards for the stop of a hung process, while several brokers are dead. `checkNotSurvivor` refuses if the
  * broker may still serve, because it may then have the last in-sync replicas.
  */
 export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
-  buildStopGuards<T>(defineBrokerGuard(MIN_ISR_GUARD, checkNotSurvivor))
+  buildStopGuards<T>(defineBrokerGuard(MIN_ISR_GUARD, checkStopInOutage))
 
 /** Checks the start of the broker on this node for an unfit disk (G2, CLUSTER) and for an unclean election (UNCLEAN). */
 export const checkBrokerStartOnNode = (now: Survey, name: string): Refusals => {

@@ -17,7 +17,7 @@ import {
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
-import { findConnectionFailure, isBrokerUp, isLockedOut } from '../brokers/status.ts'
+import { findConnectionFailure, isBrokerUp, isHungWhileRegistered, isLockedOut } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { couldLeadAlone, getDiskFitness } from '../guards/partitions.ts'
 import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compare-replicas.ts'
@@ -224,6 +224,8 @@ const explainLateRestart = (survey: Survey, broker: number, dead: readonly numbe
     const areAllAlike = dead.every((id) => findConnectionFailure(survey, id) !== null)
     return `it accepts no new connection: kdr restarts ${areAllAlike ? 'one broker at a time' : 'it after the dead brokers'}`
   }
+  if (isHungWhileRegistered(survey, broker))
+    return 'it hangs, but is registered: kdr restarts it after the dead brokers'
   const missing = listVotersBlockingStop(survey, broker).find(({ id, isProven }) => isProven && dead.includes(id))
   return missing === undefined ? null : `it still votes in the quorum: kdr restarts it after broker ${missing.id}`
 }

@@ -33,6 +33,10 @@ const MACHINE_OBSTACLES: Readonly<Partial<Record<WaitingCode, Pick<StartObstacle
     kind: 'volume',
     cure: 'end the process that uses the directory, unless it is this node, then run this again',
   },
+  DiskStalled: {
+    kind: 'volume',
+    cure: 'its disk has most likely stalled: repair it (see dmesg and the storage system), then run this again',
+  },
   ReadOnly: {
     kind: 'volume',
     cure: 'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again',

@@ -7,6 +7,7 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { classifyBrokerFailure } from '../../steps/brokers/evidence.ts'
 import { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
+import { endIfDiskStalls } from '../../steps/brokers/stalled-disk.ts'
 import { hasStalledReplica } from '../../steps/brokers/stalled-follower.ts'
 import { reconnectBroker } from '../../steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../steps/brokers/stop.ts'
@@ -30,6 +31,8 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
     watchedNodes,
   } = prepareBrokerRecovery(failed, options, sources)
 
+  const mayStopSilent = options.broker !== null && !options.ifNeeded
+
   // Decides whether to restart a broker that was serving when the run began. kdr does so if the operator asked for
   // that, or if the broker still has a fault that a restart cures.
   const isRestartWanted = async (now: Survey, world: ReadWorld): Promise<Known<boolean>> => {
@@ -43,16 +46,16 @@ export const wireSingleBroker = (options: RecoveryOptions, sources: ScenarioSour
 
   return {
     ...inspections,
-    classifyFailure: classifyBrokerFailure(brokerInputs),
+    classifyFailure: classifyBrokerFailure({ ...brokerInputs, mayStopSilent }),
     ...watchNodes(watchedNodes, {
       checkOperator: ensureOperatorCreatesPods('operator', brokerInputs.disks),
       reconnectBroker: reconnectBroker(brokerInputs),
       repairFailedLogDirs: repairFailedLogDirs(brokerInputs),
-      stopBroker: stopFailedBroker({ ...brokerInputs, isRestartWanted }),
+      stopBroker: stopFailedBroker({ ...brokerInputs, isRestartWanted, mayStopSilent }),
       waitForRegistrationExpiry: waitForRegistrationExpiry(brokerInputs),
       inspectDisks: inspectBrokerDisks(brokerInputs),
       compareReplicasAndElect: compareReplicasAndElect(brokerInputs),
-      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs),
+      repairFilesAndStartBroker: repairAndStartBroker(brokerInputs, (step) => endIfDiskStalls(step, failed)),
       giveOperatorBack: giveOperatorBack(brokerInputs.disks),
       waitForIsr: waitForIsr(brokerInputs),
       ...verification,

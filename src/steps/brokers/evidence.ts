@@ -9,7 +9,7 @@ import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseFormatInPlace } from '../../judgement/brokers/failure-rules.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout } from '../../judgement/brokers/rollouts.ts'
-import { findConnectionFailure, findMissedFact } from '../../judgement/brokers/status.ts'
+import { findConnectionFailure, findMissedFact, isHungWhileRegistered } from '../../judgement/brokers/status.ts'
 import { listLimitsToRaise } from '../../judgement/starts/cures.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
 import { advise, joinAdvice, type Message, spellCommands, uniqueMessages } from '../../model/advice.ts'
@@ -158,7 +158,7 @@ const toJsonSurvey = (survey: Survey): unknown => {
 }
 
 /** Builds the step that stops the run if a restart cannot help or would do harm, and says what to do instead. */
-export const classifyBrokerFailure = ({ from: failedBroker }: FailedBrokerInputs): Step =>
+export const classifyBrokerFailure = ({ from: failedBroker, mayStopSilent = false }: FailedBrokerInputs): Step =>
   inspect<{ readonly kind: string; readonly because: Message }>({
     id: 'classify-failure',
     title: 'Classify the failure',
@@ -171,7 +171,7 @@ export const classifyBrokerFailure = ({ from: failedBroker }: FailedBrokerInputs
       const now = await surveyAfterSilence(world, broker)
       if (isUnknownBecause(now.members, 'timeout')) return explainUnread(now, 'members')
       // `restart` says whether a restart helps, and `instead` is the advice on what else to do.
-      const { kind, restart, because, instead } = classifyFailure(now, broker)
+      const { kind, restart, because, instead } = classifyFailure(now, broker, { mayStopSilent })
       if (kind === 'no-identity' && restart === 'no')
         return { blocked: because, hint: adviseFormatInPlace(now, (id) => world.platform.commands.format(member, id)) }
       if (restart === 'no') return { blocked: `${kind}: ${because}`, ...(instead === null ? {} : { hint: instead }) }
@@ -251,7 +251,10 @@ const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends'], selection:
  */
 const hasSilentBroker = (now: Survey): boolean =>
   hasFacts(now, 'brokers') &&
-  now.brokers.value.some(({ id, registered }) => !isKnownFalse(registered) && findConnectionFailure(now, id) !== null)
+  now.brokers.value.some(
+    ({ id, registered }) =>
+      isHungWhileRegistered(now, id) || (!isKnownFalse(registered) && findConnectionFailure(now, id) !== null),
+  )
 
 const captureSnapshot = async (
   world: ReadWorld,

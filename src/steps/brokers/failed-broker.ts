@@ -7,10 +7,16 @@ import { describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
-import { getBrokerStatus, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
+import { findSilentBrokerAdvice } from '../../judgement/brokers/silent-broker.ts'
+import {
+  findConnectionFailure,
+  getBrokerStatus,
+  isBrokerWithoutNode,
+  isIsrHidden,
+} from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { findUnreadWorkload } from '../../judgement/survey-views.ts'
+import { findUnreadWorkload, isWaitingFor } from '../../judgement/survey-views.ts'
 import { advise, adviseDoctor, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
@@ -23,9 +29,9 @@ import {
 } from '../../model/facts.ts'
 import { isKnownFalse, isKnownTrue, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { hasUninspectedDisks } from '../../model/node.ts'
-import { type Diagnosis, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
+import { type Diagnosis, findBrokerById, findBrokerNode, nameVerdict, type Survey } from '../../model/survey.ts'
 import { seconds } from '../../units.ts'
-import { isAutoRestarting, observeNode } from '../nodes.ts'
+import { getNodeState, isAutoRestarting, observeNode } from '../nodes.ts'
 import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
 import { decideIncident, type IncidentDecision } from '../polling.ts'
 import { checkQuorumRoute } from '../quorum/no-route.ts'
@@ -43,13 +49,20 @@ export interface FailedBroker {
   readonly because: string
   /** Whether the broker was serving clients when the run began. */
   readonly healthy: boolean
+  /** Whether its process ran but did not answer, without a cause that kdr could see. Its disk may have stalled. */
+  readonly wasSilent: boolean
   /** The name that the diagnosis gave the failure, such as `single-broker`. */
   readonly verdict: string
 }
 
+/** Adds the field that the journals of older releases lack. */
+export const migrateFailedBroker = (journalled: object) => ({ wasSilent: false, ...journalled })
+
 /** The input of the steps that work on one failed broker. `from` tells them which broker that is. */
 export interface FailedBrokerInputs {
   readonly from: Decision<FailedBroker>
+  /** Whether the operator has ordered the restart, so that kdr also stops a silent broker that may not hang. */
+  readonly mayStopSilent?: boolean
 }
 
 export interface FailedBrokerCriteria {
@@ -102,7 +115,10 @@ export const resolveFailedBroker = (
   const hint = advise`name the broker with --broker; ${adviseDoctor()}`
   const unreadable = down.find(({ status }) => status === 'unknown')
   if (unreadable !== undefined)
-    return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
+    return {
+      unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`,
+      hint: findSilentBrokerAdvice(now) ?? hint,
+    }
 
   const unmatched = listUnmatchedBrokerNodes(now)
   if (unmatched.length > 0)
@@ -209,6 +225,13 @@ export const describeBrokerMove = (now: Survey, { broker, member }: FailedBroker
   return match === undefined || match.name === member ? null : `broker ${broker} is ${match.name} now, not ${member}`
 }
 
+const runsWithoutAnswering = (now: Survey, id: number): boolean => {
+  const [broker, node] = [findBrokerById(now, id), findBrokerNode(now, id)]
+  if (broker === undefined || isKnownTrue(broker.reachable) || getNodeState(node) !== 'running') return false
+  const hasCause = findConnectionFailure(now, id) !== null || isWaitingFor(node, 'NoNetwork')
+  return !hasCause && getBrokerStatus(now, id).status !== 'starting'
+}
+
 /** Describes a broker as the target of a recovery. The result is unknown while kdr cannot see which node runs it. */
 const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: string): StepResolution<FailedBroker> => {
   const node = findBrokerNode(now, broker)
@@ -239,6 +262,7 @@ const toFailedBroker = (now: SurveyWith<'members'>, broker: number, verdict: str
       restarts: valueOrSafeChoice(node.restarts, 0),
       because,
       healthy: status === 'up',
+      wasSilent: runsWithoutAnswering(now, broker),
       verdict,
     },
   }
@@ -276,6 +300,7 @@ export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrok
       sentence: `the node of broker ${broker} is ${member}`,
       commands: [commands.list(), formatUnderReplicatedCommand(commands)],
     }),
+    migrate: migrateFailedBroker,
     summary: ({ because, healthy }) => {
       if (!healthy) return because
       return criteria.ifNeeded

@@ -24,6 +24,7 @@ import {
   explainUnlistedBrokers,
   type FailedBroker,
   findCoordinationProblem,
+  migrateFailedBroker,
   toFailedBrokers,
 } from './failed-broker.ts'
 
@@ -228,5 +229,9 @@ export const identifyOutage = ({
     }),
     summary: describeOutage,
     // Journals of older releases do not have the field `unrun`.
-    migrate: (journalled) => ({ unrun: [], ...journalled }),
+    migrate: (journalled) => ({
+      unrun: [],
+      ...journalled,
+      dead: (journalled['dead'] as readonly object[]).map(migrateFailedBroker),
+    }),
   })

@@ -8,7 +8,7 @@
 
 import type { Decision, FailureWatch, Step, WatchedFailure } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { findConnectionFailure, getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { findConnectionFailure, getBrokerStatus, isHungWhileRegistered } from '../../judgement/brokers/status.ts'
 import {
   createStallDetector,
   describeFindings,
@@ -92,6 +92,7 @@ const findLostBroker = (now: Survey, id: number): WatchedFailure | null => {
   }
   const waiting = getNodeState(node) === 'pending' ? classifyFailure(now, id) : null
   if (waiting?.restart === 'no') return toNodeFailure(`broker ${id} cannot start: ${waiting.because}`, true)
+  if (isHungWhileRegistered(now, id)) return toNodeFailure(getBrokerStatus(now, id).because)
   const connectionFailure = findConnectionFailure(now, id)
   return connectionFailure && toNodeFailure(connectionFailure.because)
 }

@@ -5,6 +5,7 @@ import { compact } from '../../collections.ts'
 import { type Guard, nothingUnless, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { adviseConnectionRepair, planConnectionRepair } from '../../judgement/brokers/connection-repair.ts'
+import { adviseDiskRepair } from '../../judgement/brokers/silent-broker.ts'
 import {
   findConnectionFailure,
   getBrokerStatus,
@@ -13,8 +14,10 @@ import {
   isIsrHidden,
   isLockedOut,
   isOutOfService,
+  isSilentWithoutProof,
   servesOldConnections,
 } from '../../judgement/brokers/status.ts'
+import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
 import { defineGuard } from '../../judgement/guards/define.ts'
 import { minIsrGuard } from '../../judgement/guards/partitions.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
@@ -71,7 +74,7 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = defineGuard({
   needs: ['members', 'brokers'],
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
-    const serves = isBrokerUp(now, broker) || servesOldConnections(now, broker)
+    const serves = isBrokerUp(now, broker) || servesOldConnections(now, broker) || isSilentWithoutProof(now, broker)
     return node?.known === true && serves ? checkBrokerStartOnNode(now, node.value) : null
   },
 })
@@ -145,12 +148,13 @@ const findUnreadFault = (now: Survey, id: number, isWanted: Known<boolean> | und
 
 /** Builds the step that stops a broker which is hung or keeps failing. It leaves a recovered broker running. */
 export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
-  const { from: failedBroker, disks, guards = brokerStopGuards(), isRestartWanted } = inputs
+  const { from: failedBroker, disks, guards = brokerStopGuards(), isRestartWanted, mayStopSilent = false } = inputs
   const surveyAfterWakeUp = createWakeUpWait()
   // The engine calls `resolve` again after the operator has answered. Across these calls, kdr remembers whether the
   // broker has served, and whether it has hung again since (a "relapse").
   const history = { serving: false, relapse: false }
   let isLogUnread = false
+  let hasSurvivedKill = false
   return buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the hung broker',
@@ -168,6 +172,9 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       recordLossOnRestartGuard(disks.facts),
     ],
     stop: { grace: GRACEFUL_STOP_MS },
+    onStopEnd: (hasSurvived) => {
+      hasSurvivedKill = hasSurvived
+    },
     resolve: async (world) => {
       const { broker, member: name, healthy } = failedBroker.value()
       const first = await surveyAfterWakeUp(world, broker, name)
@@ -180,7 +187,7 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
       if (observed.state === 'stopped') return { nothing: `${name} does not run` }
 
       const { status, because } = getBrokerStatus(now, broker)
-      const failure = classifyFailure(now, broker)
+      const failure = classifyFailure(now, broker, { mayStopSilent })
       isLogUnread = observed.state === 'running' && status !== 'up' && !observed.node.signals.known
       history.relapse ||= history.serving && status === 'hung'
       history.serving ||= status === 'up'
@@ -226,6 +233,8 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
           'kdr cannot see whether its certificate was renewed. Approve only if it was: otherwise it may not start again',
         isLogUnread && 'kdr could not read its log. If the broker is still loading its logs, a stop only delays it',
         status === 'flapping' && `broker ${broker} serves at times, but its failure keeps coming back`,
+        status === 'unknown' &&
+          `kdr cannot tell whether broker ${broker} hangs. If only kdr cannot reach it, it still serves clients`,
         status === 'up' &&
           `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
       ]),
@@ -235,11 +244,16 @@ export const stopFailedBroker = (inputs: BrokerStopInputs): Step => {
         reachable: known(false, 'projected'),
         certificateExpiredAt: undefined,
       }),
-    done: (now, { member, uid }) => {
+    done: (now, { broker, member, uid }) => {
       const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
       if (observed.state === 'stopped' || observed.uid !== uid)
         return { state: 'done', detail: `${member} no longer runs` }
+      if (hasSurvivedKill && failedBroker.value().wasSilent) {
+        const repair = `If its machine works, ${adviseDiskRepair([broker])}`
+        const fatalReason = `${member} does not end. ${repair}. ${describeClientAccess(now)}`
+        return { state: 'not-started', detail: `${member} still runs`, fatalReason }
+      }
       if (isWaitingFor(observed.node, 'Terminating'))
         return { state: 'under-way', detail: `${member} is shutting down` }
       return { state: 'not-started', detail: `${member} still runs` }

@@ -68,13 +68,13 @@ import {
 } from '../../model/known.ts'
 import { type ClusterNode, hasUninspectedDisks, type LogSignal } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { findBrokerById, findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { callWithin } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { type Millis, minutes, plural, seconds } from '../../units.ts'
 import {
   getNodeState,
   isAutoRestarting,
@@ -85,7 +85,7 @@ import {
   withNodeStopped,
   withVolumesChanged,
 } from '../nodes.ts'
-import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { type ReplicaDisks, SILENT_LISTING_TIMEOUT_MS } from '../partitions/replica-disks.ts'
 import { surveyUntil } from '../polling.ts'
 import { checkNodeStopped, listCrashLoopGuards, stopCurrentIncarnation } from './delete-leftovers.ts'
 import { checkRoomForRefetch, findTrimmedReplicas } from './trimmed-replicas.ts'
@@ -157,8 +157,16 @@ const readFiles = (
   timeout = READ_TIMEOUT_MS,
 ) => toKnown(callWithin(clock, timeout, read), FILES_SOURCE)
 
+/** A dry run reads the real disk of a hung broker, whose stop it only predicts. That disk may have stalled. */
+const getReadTimeout = (now: Survey, broker: number | null): Millis =>
+  broker !== null && findBrokerById(now, broker)?.droppedBy !== undefined ? SILENT_LISTING_TIMEOUT_MS : READ_TIMEOUT_MS
+
 const readNodeFiles = ({ clock, platform }: ReadWorld, now: Survey, inputs: FileRepairInputs) =>
-  readFiles(clock, (signal) => platform.dataFiles(inputs.member(), listPathsToCheck(now, inputs), signal))
+  readFiles(
+    clock,
+    (signal) => platform.dataFiles(inputs.member(), listPathsToCheck(now, inputs), signal),
+    getReadTimeout(now, findBrokerId(now, inputs.member())),
+  )
 
 /** Returns the known error patterns in the node's log, or none if it cannot be read. The files are checked anyway. */
 const readSignals = (
@@ -220,7 +228,7 @@ const compareLogStarts = async (world: ReadWorld, now: Survey, { member, disks, 
   const list = (signal: AbortSignal) => world.platform.replicas(member(), signal)
   const isInspected = node !== undefined && isWaitingFor(node, 'ScaledDown') && !hasUninspectedDisks(node)
   // A replica that kdr misses here is found after the start, before any election.
-  const listed = isInspected ? await callWithin(world.clock, READ_TIMEOUT_MS, list).catch(() => []) : []
+  const listed = isInspected ? await callWithin(world.clock, getReadTimeout(now, broker), list).catch(() => []) : []
   return findTrimmedReplicas(world, now, disks.leaderStarts, broker, listed)
 }
 

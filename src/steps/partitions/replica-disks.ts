@@ -14,8 +14,10 @@ import type { FailedReads } from '../../engine/step/fields.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import {
+  isHungWhileRegistered,
   isIsrHidden,
   isOutOfService,
+  isSilentWithoutProof,
   listHostedPartitions,
   servesOldConnections,
 } from '../../judgement/brokers/status.ts'
@@ -87,6 +89,8 @@ import { listUncleanElectionTopics } from './unclean-election.ts'
 
 /** The timeout for listing one disk. It grows by `LISTING_MS_PER_PARTITION` for each partition of the cluster. */
 const LISTING_TIMEOUT_MS = minutes(5)
+/** The timeout for the disk of a silent broker, which may have stalled. kdr tries again once the broker has stopped. */
+export const SILENT_LISTING_TIMEOUT_MS = seconds(30)
 const LISTING_MS_PER_PARTITION: Millis = 10
 const PARALLEL_LISTINGS = 8
 const EPOCH_TIMEOUT_MS = seconds(30)
@@ -263,13 +267,15 @@ const listDisk = async (
   { platform, clock }: ReadWorld,
   now: Survey,
   node: ClusterNode | undefined,
+  mayBeStalled: boolean,
 ): Promise<Known<DiskListing>> => {
   if (node === undefined) return unknown('kdr cannot see which node runs the broker', 'survey')
   const by = `the disks of ${node.name}`
   if (isEmptyDisk(node)) return known(buildDiskListing([]), by)
 
   const timeout = clock.deadline(
-    LISTING_TIMEOUT_MS + LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0),
+    (mayBeStalled ? SILENT_LISTING_TIMEOUT_MS : LISTING_TIMEOUT_MS) +
+      LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0),
   )
   try {
     const found = await raceAbort(platform.replicas(node.name, timeout), timeout)
@@ -364,6 +370,8 @@ export const createReplicaDisks = (
   const disks = new Map<number, Known<DiskListing>>()
   /** By broker id, the incarnation in which its disk was listed. The entry is removed when the broker starts. */
   const listedIncarnations = new Map<number, string>()
+  /** The brokers that were silent at their last listing. A dry run only predicts that they have stopped since. */
+  const silentBrokers = new Set<number>()
   /** In a dry run: the replica copies that earlier steps would have made. They are applied to the listings. */
   let projectedCopies: Survey['projectedCopies']
   /** In a dry run: the losses that the operator would have accepted at earlier starts. */
@@ -436,7 +444,9 @@ export const createReplicaDisks = (
         measure: { done, total: selected.length, unit: 'disks' },
       })
       if (servesOldConnections(now, broker)) growingDisks.add(broker)
-      disks.set(broker, await listDisk(world, now, node))
+      if (isHungWhileRegistered(now, broker) || isSilentWithoutProof(now, broker)) silentBrokers.add(broker)
+      else if (!isProjected(now)) silentBrokers.delete(broker)
+      disks.set(broker, await listDisk(world, now, node, silentBrokers.has(broker)))
       if (node !== undefined) listedIncarnations.set(broker, getIncarnationKey(node))
       done += 1
     })

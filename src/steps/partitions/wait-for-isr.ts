@@ -24,6 +24,7 @@ import {
   findMissingMetadataReason,
   formatFailedLogDirs,
   getBrokerStatus,
+  isHungWhileRegistered,
   isOutOfService,
   listUnconnectableBrokers,
 } from '../../judgement/brokers/status.ts'
@@ -350,8 +351,10 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
   if (unread !== undefined)
     return { state: 'unknown', detail: `kdr cannot tell whether broker ${unread.id} is registered` }
 
-  // Ignore the brokers that accept no new connections: no replica can copy from them, and a later step restarts them.
-  const unconnectable = listUnconnectableBrokers(now)
+  // Ignore the brokers that hang or accept no new connections: no replica can copy from them, and a later step restarts
+  // them.
+  const hung = now.brokers.value.flatMap(({ id }) => (isHungWhileRegistered(now, id) ? id : []))
+  const unconnectable = [...listUnconnectableBrokers(now), ...hung]
   const silent = now.brokers.value.filter(
     ({ id, registered, reachable }) =>
       isKnownTrue(registered) && !isKnownTrue(reachable) && !unconnectable.includes(id),

@@ -1,7 +1,9 @@
 // Simplifies the report of `kdr doctor` when no broker answers. Many checks then fail for that one reason, and their
 // own advice, such as granting ACLs, would mislead. So their advice is removed, and they point to the check of the
-// brokers.
+// brokers. If only one broker is silent, the usual advice about TLS and logins would mislead too.
+
 import { compact } from '../../../collections.ts'
+import { findSilentBrokerAdvice } from '../../../judgement/brokers/silent-broker.ts'
 import type { Survey } from '../../../model/survey.ts'
 import type { DoctorFinding } from './machine.ts'
 
@@ -22,6 +24,8 @@ export const blameUnreachableBrokers = (
   findings: readonly DoctorFinding[],
   survey: Survey,
 ): readonly DoctorFinding[] => {
+  const fix = findSilentBrokerAdvice(survey)
+  if (fix !== null) return findings.map((finding) => (finding.id === 'brokers' ? { ...finding, fix } : finding))
   if (survey.brokers.known || survey.clusterId.known) return findings
 
   const ids = listChecksNeedingBrokers(survey)

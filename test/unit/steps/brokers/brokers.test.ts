@@ -35,6 +35,7 @@ const decided: FailedBroker = {
   restarts: 0,
   because: 'it was hung',
   healthy: false,
+  wasSilent: false,
   verdict: 'single-broker',
 }
 const from = {

@@ -1,0 +1,76 @@
+// Ends a run promptly if a broker that has hung does not come back. Its disk has then most likely stalled, and holds up
+// the end of the old process or the start of the new one. The stop has already moved the leaders, so the operator needs
+// to know whether clients work again.
+
+import type { Decision, Step, StepProgress } from '../../engine/step.ts'
+import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { adviseDiskRepair } from '../../judgement/brokers/silent-broker.ts'
+import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
+import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
+import { findMachineObstacle } from '../../judgement/starts/obstacles.ts'
+import { advise } from '../../model/advice.ts'
+import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { formatDuration, type Instant } from '../../units.ts'
+import { getNodeState } from '../nodes.ts'
+import { type FailedBroker, isBrokerRegistered } from './failed-broker.ts'
+
+/** Returns for how long the surveys of one wait have shown the same state of a start. */
+const createQuietTimer = () => {
+  let last: { readonly state: string; readonly since: Instant } | null = null
+  return ({ takenAt }: Survey, state: string): number => {
+    if (last?.state !== state) last = { state, since: takenAt }
+    return takenAt - last.since
+  }
+}
+
+/** A broker that registers again can write to its disk, so the fault may be between it and kdr. */
+const explainQuietStart = (now: Survey, { broker, member }: FailedBroker) => {
+  const waited = formatDuration(BROKER_STARTUP_MS)
+  const repair = adviseDiskRepair([broker])
+  return isBrokerRegistered(now, broker)
+    ? {
+        fatalReason: `broker ${broker} is registered, but has not answered kdr for ${waited} after its start`,
+        repair: `check the network between kdr and broker ${broker}. If that works, ${repair}`,
+      }
+    : {
+        fatalReason: `${member} runs, but its start has made no progress for ${waited}`,
+        repair: `broker ${broker} hung before its restart too, so its disk has most likely stalled: ${repair}`,
+      }
+}
+
+/** Amends a step that starts the failed broker or waits for it. It changes nothing unless that broker was silent. */
+export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Step => {
+  const measureQuiet = createQuietTimer()
+  const endIfQuiet = (now: Survey, progress: StepProgress): StepProgress => {
+    const node = findNodeByName(now, failed.value().member)
+    // An error that the log repeats names another cause, and a pod may wait for its image or its volume.
+    const mayHang = getNodeState(node) === 'running' && node?.repeatedErrors === undefined
+    const quiet = measureQuiet(now, JSON.stringify([mayHang, node?.uid, node?.logsLoadedAt, progress.activity]))
+    return mayHang && quiet >= BROKER_STARTUP_MS ? { ...progress, ...explainQuietStart(now, failed.value()) } : progress
+  }
+
+  return {
+    ...step,
+    resolve: async (world) => {
+      const resolution = await step.resolve(world)
+      const { broker, member, wasSilent } = failed.value()
+      if (!wasSilent || !('target' in resolution)) return resolution
+      const now = await world.survey()
+      const node = findNodeByName(now, member)
+      if (isProjected(now) || node === undefined || findMachineObstacle(node) === null) return resolution
+      const { because, instead } = classifyFailure(now, broker)
+      return {
+        blocked: `${member} cannot start: ${because}. ${describeClientAccess(now)}`,
+        ...(instead && { hint: instead }),
+      }
+    },
+    done: (now, target) => {
+      const own = step.done(now, target)
+      if (!failed.value().wasSilent || own.state === 'done') return own
+      const progress = own.fatalReason === undefined ? endIfQuiet(now, own) : own
+      if (progress.fatalReason === undefined) return progress
+      return { ...progress, fatalReason: advise`${progress.fatalReason}. ${describeClientAccess(now)}` }
+    },
+  }
+}

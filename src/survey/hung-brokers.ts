@@ -1,0 +1,159 @@
+// Finds brokers that keep their registration but do no work, as on a stalled disk. kdr's own silence proves nothing,
+// because its network may be at fault. So the other brokers are the witnesses. A silent broker hangs if:
+//
+// 1. It leads a replicated partition. A broker that has just come back leads none.
+// 2. Leaders that answer have dropped it from their ISRs, and no throttle or reassignment explains that.
+// 3. While kdr watches, it rejoins no ISR, and no record passes through it.
+import { groupBy, unique } from '../collections.ts'
+import { isKnownTrue, isUnknownBecause, known } from '../model/known.ts'
+import { formatPartition, type PartitionRow } from '../model/partitions.ts'
+import type { Survey, SurveyedBroker } from '../model/survey.ts'
+import type { KafkaReader, OffsetQuery } from '../ports/kafka.ts'
+import { seconds } from '../units.ts'
+import type { DiscoveryResult } from './discovery.ts'
+import { LASTING_MS } from './lasting.ts'
+import { THROTTLE_KEYS } from './replica-details.ts'
+import { type BrokerWatch, noteIfUnread, readKnown, type SurveyContext } from './requests.ts'
+
+/** A broker that kdr has seen at work counts as hung only after this long without a further sign of work. */
+const QUIET_AFTER_WORK_MS = seconds(30)
+
+/** A silent broker, and the brokers that answer. */
+interface Suspect {
+  readonly id: number
+  readonly witnesses: ReadonlySet<number>
+}
+
+const listReplicatedRows = (rows: Iterable<PartitionRow>, id: number): readonly PartitionRow[] =>
+  Array.from(rows).filter(({ replicas }) => replicas.length > 1 && replicas.includes(id))
+
+const listDroppedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspect): readonly PartitionRow[] =>
+  rows.filter(({ leader, isr }) => witnesses.has(leader) && !isr.includes(id))
+
+/**
+ * Reads from the witnesses the offsets that rise only while the suspect works: the log end offsets of its followers,
+ * and the high watermarks of the partitions in whose ISR it follows.
+ */
+const readWorkOffsets = async (
+  kafka: KafkaReader,
+  rows: readonly PartitionRow[],
+  { id, witnesses }: Suspect,
+  signal: AbortSignal,
+): Promise<BrokerWatch['offsets']> => {
+  const read = async (query: OffsetQuery, partitions: readonly PartitionRow[]) =>
+    (await kafka.offsets(query, partitions, signal)).flatMap((answer) =>
+      answer.offset.known
+        ? [[`${formatPartition(answer)} ${JSON.stringify(query)}`, answer.offset.value] as const]
+        : [],
+    )
+  const followed = rows.filter(({ leader, isr }) => witnesses.has(leader) && isr.includes(id))
+  const ledByFollower = groupBy(
+    rows.filter(({ leader }) => leader === id),
+    ({ isr }) => isr.find((each) => witnesses.has(each)),
+  )
+  const offsets = await Promise.all([
+    followed.length === 0 ? [] : read({ kind: 'high-watermark' }, followed),
+    ...Array.from(ledByFollower, ([broker, led]) =>
+      broker === undefined ? [] : read({ kind: 'local-end', broker }, led),
+    ),
+  ])
+  return new Map(offsets.flat())
+}
+
+/** Omits the partitions in which a working replica may stay out of sync for hours. An unread throttle may be one. */
+const omitSlowedRows = async (
+  kafka: KafkaReader,
+  reassigning: Survey['reassigning'],
+  rows: readonly PartitionRow[],
+  signal: AbortSignal,
+): Promise<readonly PartitionRow[]> => {
+  if (!reassigning.known) return []
+  const moving = new Set(reassigning.value.map(formatPartition))
+  const configs = await kafka.configs('topic', unique(rows.map(({ topic }) => topic)), THROTTLE_KEYS.topic, signal)
+  return rows.filter((row) => {
+    const throttled = configs.get(row.topic)
+    return (
+      throttled?.known === true && ![...throttled.value.values()].some(Boolean) && !moving.has(formatPartition(row))
+    )
+  })
+}
+
+/** Watches one suspect, and returns the leaders that have dropped it. The list is empty unless it hangs. */
+const watchSuspect = async (
+  { ports: { kafka }, clock, brokerWatches }: SurveyContext,
+  reassigning: Survey['reassigning'],
+  surveyedRows: readonly PartitionRow[],
+  suspect: Suspect,
+  signal: AbortSignal,
+): Promise<readonly number[]> => {
+  const takeSample = async (rows: readonly PartitionRow[]) => ({
+    dropped: listDroppedRows(rows, suspect).map(formatPartition),
+    offsets: await readWorkOffsets(kafka, rows, suspect, signal),
+  })
+  const readRows = async () => {
+    const { rows } = await kafka.partialMetadata(unique(surveyedRows.map(({ topic }) => topic)), signal)
+    return listReplicatedRows(rows, suspect.id)
+  }
+
+  // An earlier survey may have begun the watch. kdr waits only for the first judgement.
+  const earlier = brokerWatches?.get(suspect.id)
+  const before = earlier ?? { ...(await takeSample(surveyedRows)), hangsFrom: 0 }
+  if (earlier === undefined) await clock.sleep(LASTING_MS, signal)
+  const rows = earlier === undefined ? await readRows() : surveyedRows
+
+  const after = await takeSample(rows)
+  const stillDropped = new Set(after.dropped)
+  const hasWorked =
+    before.dropped.some((name) => !stillDropped.has(name)) ||
+    [...after.offsets].some(([key, offset]) => offset > (before.offsets.get(key) ?? offset))
+  const hangsFrom = hasWorked ? clock.monotonic() + QUIET_AFTER_WORK_MS : before.hangsFrom
+  brokerWatches?.set(suspect.id, { ...after, hangsFrom })
+  if (clock.monotonic() < hangsFrom) return []
+
+  const unexplained = await omitSlowedRows(kafka, reassigning, listDroppedRows(rows, suspect), signal)
+  return unique(unexplained.map(({ leader }) => leader)).toSorted((a, b) => a - b)
+}
+
+const isSilent = ({ registered, reachable }: SurveyedBroker): boolean =>
+  isKnownTrue(registered) && isUnknownBecause(reachable, 'timeout')
+
+/** A partial survey lacks the current ISRs, so a broker that is still silent keeps the finding of the last survey. */
+const keepFinding = ({ base }: SurveyContext, broker: SurveyedBroker): SurveyedBroker => {
+  const droppedBy = base?.brokers.known ? base.brokers.value.find(({ id }) => id === broker.id)?.droppedBy : undefined
+  return droppedBy === undefined ? broker : { ...broker, droppedBy }
+}
+
+/** Returns the brokers, with `droppedBy` set on those that the other brokers show to be hung. */
+export const findHungBrokers = async (
+  context: SurveyContext,
+  { metadata, reassigning }: Pick<DiscoveryResult, 'metadata' | 'reassigning'>,
+  brokers: Survey['brokers'],
+): Promise<Survey['brokers']> => {
+  if (!brokers.known || !context.wants('brokers')) return brokers
+  const witnesses = new Set(
+    brokers.value.flatMap(({ id, registered, reachable }) =>
+      isKnownTrue(registered) && isKnownTrue(reachable) ? id : [],
+    ),
+  )
+
+  const judge = async (broker: SurveyedBroker): Promise<SurveyedBroker> => {
+    if (isSilent(broker) && context.quick) return keepFinding(context, broker)
+    const suspect = { id: broker.id, witnesses }
+    const rows =
+      isSilent(broker) && metadata.known ? listReplicatedRows(metadata.value.partitions.rows(), broker.id) : []
+    if (!rows.some(({ leader }) => leader === broker.id) || listDroppedRows(rows, suspect).length === 0) {
+      context.brokerWatches?.delete(broker.id)
+      return broker
+    }
+
+    const droppedBy = await readKnown(
+      context,
+      LASTING_MS + context.settings.deadline,
+      'Metadata, ListOffsets',
+      (signal) => watchSuspect(context, reassigning, rows, suspect, signal),
+    )
+    noteIfUnread(context, `whether broker ${broker.id} hangs`, droppedBy)
+    return droppedBy.known && droppedBy.value.length > 0 ? { ...broker, droppedBy: droppedBy.value } : broker
+  }
+  return known(await Promise.all(brokers.value.map(judge)), brokers.by)
+}

@@ -17,7 +17,7 @@ const LOAD_CHOICES = listRestoreFlags(({ advice, needsLoad }) => advice === 'alw
 const CHOICE_SWITCHES = [
   ...listRestoreFlags(({ flag }) => !flag.includes(' ')),
   ...['--dry-run', '--assume-failure', '--if-needed', '--if-stalled', '--parallel-pods', '--replay', '--no-replay'],
-  ...['--producers-stopped', '--start-applications', '--save-baseline'],
+  ...['--producers-stopped', '--start-applications', '--save-baseline', '--restore-purged'],
 ]
 const CHOICES = [
   ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout'],
@@ -43,7 +43,7 @@ const FLAG_GROUPS = [
 ]
 
 /** Such a group too, except in a restore of a whole backup, which takes both a backup and a time. */
-const SOURCE_FLAGS = ['--backup', '--to-time', '--schemas']
+const SOURCE_FLAGS = ['--backup', '--to-time', '--schemas', '--restore-purged']
 
 /** Splits the words after `kdr` into the arguments, which begin with the command's name, and the flags. */
 export const splitCommand = (words: readonly string[]) => {

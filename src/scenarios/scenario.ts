@@ -147,6 +147,7 @@ export type ScenarioFlag =
   | 'backup'
   | 'toTime'
   | 'retainedOnly'
+  | 'restorePurged'
   | 'restoreRetention'
   | 'noFence'
   | 'connectStopped'

@@ -16,8 +16,9 @@ import { isRestoredTopic } from '../protect/lost-cluster.ts'
 import { scanBackupStore } from '../read/catalog.ts'
 import { orderBackups } from '../read/chain-ids.ts'
 import { type BackupListing, linkBackups } from '../read/links.ts'
-import { hasAnyRecord, readFirstRecords } from '../recover/compare-records.ts'
+import { readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
+import { hadAnyRecord } from '../recover/topic-history.ts'
 import { readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
@@ -155,7 +156,7 @@ const countLackingRecords = async (
   opened: OpenedStore,
   topic: string,
   latest: BackupManifest,
-  earlier: readonly TopicLife[],
+  { earlier, backups }: { readonly earlier: readonly TopicLife[]; readonly backups: readonly BackupManifest[] },
   signal: AbortSignal,
 ): Promise<number | null> => {
   try {
@@ -164,7 +165,7 @@ const countLackingRecords = async (
     for (const { last } of earlier.slice(0, MAX_RESTORE_CHECKS)) {
       const stored = await openStoredTopic(opened, last.name, topic, signal)
       // If an earlier topic has one of the first records of the present one, the present one was restored from it.
-      if (await hasAnyRecord(stored, firstRecords, signal)) return 0
+      if (await hadAnyRecord(opened, backups, stored, firstRecords, signal)) return 0
       // The count is that of the newest earlier topic with records.
       count ||= sumBy(stored.partitions, ({ records }) => records)
     }
@@ -264,7 +265,9 @@ export const findOmittedTopics = async (
     else if (current === undefined) lacks.push(describeDeleted(lostLife))
     else {
       const count =
-        lacks.length < MAX_RESTORE_CHECKS ? await countLackingRecords(opened, topic, latest, earlier, signal) : null
+        lacks.length < MAX_RESTORE_CHECKS
+          ? await countLackingRecords(opened, topic, latest, { earlier, backups }, signal)
+          : null
       if (count !== 0) lacks.push(describeRecreated(lostLife, count))
     }
   }

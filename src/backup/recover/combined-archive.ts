@@ -1,7 +1,8 @@
 // Presents the parts of a recovered topic as one full backup that exists only in memory. The steps of a restore then
 // load, resume and verify it like any other backup.
 //
-// 1. Take the records of the original topic at their old offsets, up to --to-time if it is given.
+// 1. Take the records of the original topic at their old offsets, up to --to-time if it is given. With
+//    --restore-purged, older backups add the records that Kafka has deleted.
 // 2. Read every stored segment once, so that damage shows before anything is deleted.
 // 3. Append the records of later incarnations: topics that had the same name but another id.
 // 4. Work out the offset at which each group continues.
@@ -31,6 +32,7 @@ import {
   countCombinedRecords,
 } from './combined-manifest.ts'
 import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
+import { combinePurgedTopic, type PurgeSummary } from './purged-records.ts'
 import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
 import type { TopicPart, TopicSources } from './topic-sources.ts'
 import { type Borrowing, type CompletedTopic, completeStoredTopic, describeTopicAtMoment } from './topic-state.ts'
@@ -62,6 +64,8 @@ export interface CombineSummary {
    * Those of the restored records that Kafka had already deleted, for example by retention, or null if there are none.
    */
   readonly deleted: DeletedRecords | null
+  /** Null without --restore-purged. `restored` includes these records. */
+  readonly purged: PurgeSummary | null
   readonly appended: number
   /** The records of the saved copy that do not come back. */
   readonly removed: number
@@ -213,7 +217,8 @@ export const combineTopic = async (
   }
 
   // Take the records of the original topic. With --retained-only, `base` lacks those that Kafka had deleted.
-  const [untrimmedBase, continuation] = [await open(sources.base), await open(sources.continuation)]
+  const untrimmedBase = sources.purged === null ? await open(sources.base) : null
+  const continuation = await open(sources.continuation)
   const { archives, deleted } = await applyLogStarts(untrimmedBase?.chain ?? [], new Set([topic]), request, signal)
   const base = untrimmedBase && { ...untrimmedBase, partitions: listStoredPartitions(archives, [topic]) }
   const [original, saved] = [await open(sources.original), await open({ backup: null })]
@@ -226,13 +231,23 @@ export const combineTopic = async (
       ? null
       : await describeTopicAtMoment({ latest, time: toTime, now: chosenAt }, untrimmedBase, continuation, signal)
   const topicDescription = moment?.description ?? latest
-  const combined = await combineOriginal(context, topicDescription.partitions, base, continuation)
+  const isCompacted = /compact/.test(
+    { ...sourceMetadata?.inheritedSettings, ...latest.configs }['cleanup.policy'] ?? '',
+  )
+  const parts = sources.purged && { topic, sources: sources.purged, original, isCompacted, now: chosenAt ?? 0 }
+  const purge = parts && (await combinePurgedTopic(opened, rewrite, parts, signal))
+  context.warnings.push(...(purge?.warnings ?? []))
+  const combined =
+    purge?.partitions ?? (await combineOriginal(context, topicDescription.partitions, base, continuation))
   const restored = sumBy(combined, ({ segments }) => countCombinedRecords(segments))
   // Without a backup, a log that retention has trimmed is the usual case.
   if (moment?.purged && (base !== null || restored === 0)) context.warnings.push(moment.purged)
+  const isSavedCopyCombined = purge !== null && saved === original
   const segmentsToCheck = [
     ...combined.flatMap(({ segments }) => segments),
-    ...(saved?.partitions ?? []).flatMap(({ segments }) => segments.map(toUnchangedSegment)),
+    ...(isSavedCopyCombined ? [] : (saved?.partitions ?? [])).flatMap(({ segments }) =>
+      segments.map(toUnchangedSegment),
+    ),
   ]
 
   // Read every segment, and open the later incarnations.
@@ -244,7 +259,7 @@ export const combineTopic = async (
     if (stored !== null) later.push({ part, stored, isWithheld, groups: await listTopicGroups(stored, topic, signal) })
   }
 
-  const oldGroups = (await listTopicGroups(original ?? continuation ?? base, topic, signal))
+  const oldGroups = (await listTopicGroups(original ?? continuation ?? base ?? purge?.newest ?? null, topic, signal))
     .map((group) => ({ ...group, offsets: group.offsets.filter(({ partition }) => partition < combined.length) }))
     .filter(({ offsets }) => offsets.length > 0)
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
@@ -272,7 +287,7 @@ export const combineTopic = async (
   return {
     archive: buildCombinedArchive(
       { ...request, base: sources.base?.backup?.name },
-      (base ?? continuation)?.archive.manifest ?? null,
+      (base ?? continuation ?? purge?.newest)?.archive.manifest ?? null,
       metadata,
       [combined],
     ),
@@ -281,6 +296,7 @@ export const combineTopic = async (
       notes: moment?.notes ?? [],
       restored,
       deleted: deleted ?? null,
+      purged: purge?.summary ?? null,
       appended,
       removed,
       groups: placed.map(({ placed: { group }, repeats }) => ({ group, repeats })),

@@ -1,7 +1,7 @@
 // Builds the records of a topic that kdr recovers from backups. They come as segments, which are pieces of a few MiB of
-// one partition's record batches. This file makes new segments from stored ones in two ways: it cuts a partition off at
-// a point in time, or it appends a partition's records to the end of the recovered topic. If the recovered topic has
-// another number of partitions, each key goes where its producers would put it.
+// one partition's record batches. This file makes new segments from stored ones in two ways: it cuts a partition at a
+// point in time or at offsets, or it appends a partition's records to the end of the recovered topic. If the recovered
+// topic has another number of partitions, each key goes where its producers would put it.
 //
 // Only the descriptions of the new segments stay in memory. kdr builds a segment again when the restore asks for it.
 
@@ -9,6 +9,7 @@ import { crc32 } from 'node:zlib'
 import { groupBy, sumBy } from '../../collections.ts'
 import { BATCH_FIELD_OFFSET, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
+import type { OffsetExtent } from '../../model/contents.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
 import type { ArchiveSegment } from '../format/manifest.ts'
@@ -213,6 +214,26 @@ export const cutPartitionAtTime = async (
 
   const last = BigInt(kept.at(-1)?.segment.lastOffset ?? -1)
   return { kept, inOrder: firstRemoved === null || last < firstRemoved }
+}
+
+/** Returns the segments with the records from offset `start` up to, not including, `end`, at their old offsets. */
+export const cutSegmentsToRange = async (
+  rewrite: SegmentRewriter,
+  segments: readonly StoredSegment[],
+  { start, end }: OffsetExtent,
+  signal: AbortSignal,
+): Promise<readonly CombinedSegment[]> => {
+  const kept: CombinedSegment[] = []
+  for (const stored of segments) {
+    const [first, last] = [BigInt(stored.segment.baseOffset), BigInt(stored.segment.lastOffset)]
+    if (last < start || first >= end) continue
+    const router: SegmentRouter = (records) =>
+      new Map([[stored.partition.partition, records.filter(({ offset }) => offset >= start && offset < end)]])
+    if (first >= start && last < end) kept.push(toUnchangedSegment(stored))
+    // The rewriter caches one result for each object, and another range may cut the same segment.
+    else kept.push(...(await rewrite({ ...stored }, router, signal)).values())
+  }
+  return kept
 }
 
 interface AppendRequest {

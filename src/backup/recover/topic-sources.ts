@@ -3,6 +3,7 @@
 //
 // - With --backup, the original is the topic in that backup.
 // - With --to-time, it is the incarnation of that time, or the first one of the same incident.
+// - With --restore-purged, it is the live topic, and its own backups add the records that Kafka has deleted.
 // - Otherwise kdr goes back from the live topic through one incident. It stops at an incarnation that was restored from
 //   an earlier one, or where the next older one ended more than a day earlier.
 //
@@ -12,16 +13,17 @@
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
-import { hasLoadModeConfigs } from '../../model/contents.ts'
+import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { hours, type Instant, parseInstant } from '../../units.ts'
 import { findClusterBackup, findRemainder } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
-import type { BackupManifest } from '../format/manifest.ts'
+import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
 import { readCutTime } from '../moment/rewind.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
 import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { openArchive } from '../read/read-archive.ts'
-import { type FirstRecord, hasAnyRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
+import type { BrokerConfigDefaults } from '../restore/topic-configs.ts'
+import { type FirstRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
 import {
   createKeyLookup,
   listIncarnations,
@@ -32,6 +34,8 @@ import {
   type StoredIncarnation,
   type StoredTopic,
 } from './incarnations.ts'
+import { choosePurgeSources, listStoredExtents, type PurgeSources, resolveRetention } from './purged-records.ts'
+import { hadAnyRecord, listTopicChains } from './topic-history.ts'
 
 /** Describes one incarnation from which a recovery takes records. */
 export interface TopicPart {
@@ -60,6 +64,11 @@ export interface TopicSources {
   readonly original: TopicPart
   /** The later incarnations, oldest first. */
   readonly appended: readonly TopicPart[]
+  /**
+   * Null without `--restore-purged`. With it, `continuation` is the original, and `base` is only the oldest archive that
+   * is used. That archive identifies the choice of records, because it stays the same while its chain grows.
+   */
+  readonly purged: PurgeSources | null
   /** Backups that may have more of the topic, and why kdr cannot use them. */
   readonly damage: readonly string[]
   readonly notes: readonly string[]
@@ -71,13 +80,15 @@ interface TopicSearch {
   readonly toTime: Instant | null
   /** The backup that the operator has named. */
   readonly backup: string | null
+  /** Set with `--restore-purged`. The brokers' defaults decide the retention of a topic that has none of its own. */
+  readonly restorePurged?: { readonly defaults: BrokerConfigDefaults } | undefined
   /** The live topic with the first records of some partitions, or null if no topic has this name now. */
   readonly live: {
     readonly id: string | null
     readonly interrupted: boolean
     readonly firsts: readonly FirstRecord[]
-    /** The log end offset of each partition. */
-    readonly ends?: readonly bigint[]
+    readonly extents: readonly OffsetExtent[]
+    readonly configs: TopicBackup['configs']
   } | null
   readonly now: Instant
 }
@@ -100,9 +111,14 @@ interface Candidate {
   /** Reads the first record of some partitions. They show whether the topic was restored from an earlier one. */
   readonly firsts: () => Promise<readonly FirstRecord[]>
   readonly stored: StoredTopic | null
+  readonly extents: readonly OffsetExtent[]
+  readonly configs: TopicBackup['configs']
 }
 
-/** Lists the usable backups, and returns the search functions that the three cases in the file's header share. */
+/** Whether Kafka has deleted records at the start of a log. */
+const isTrimmed = ({ extents }: Pick<Candidate, 'extents'>): boolean => extents.some(({ start }) => start > 0n)
+
+/** Lists the usable backups, and returns the search functions that the cases in the file's header share. */
 const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: AbortSignal) => {
   const { topic, live, now, toTime } = search
   const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
@@ -123,6 +139,8 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
       at: parseInstant(last.date),
       interrupted,
       stored,
+      extents: listStoredExtents(stored, topic),
+      configs,
       firsts: () => readFirstRecords(stored, signal),
     }
   }
@@ -133,6 +151,8 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     at: now,
     interrupted: live.interrupted,
     stored: null,
+    extents: live.extents,
+    configs: live.configs,
     firsts: async () => live.firsts,
   }
 
@@ -200,9 +220,22 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     return false
   }
 
-  /** Returns whether `later` begins with a record that the other incarnation has. */
+  const listChains = (id: string) => listTopicChains(opened, backups, { topic, id }, signal, lookup)
+
+  /** Reads the first records of the live topic from its oldest backup, if Kafka has deleted them since. */
+  const readPurgedFirsts = async (): Promise<readonly FirstRecord[]> => {
+    let oldest: StoredTopic | undefined
+    if (live?.id != null && isTrimmed(live))
+      for await (const { stored } of listChains(live.id))
+        if (stored.partitions.some(({ records }) => records > 0)) oldest = stored
+    return oldest === undefined ? [] : readFirstRecords(oldest, signal)
+  }
+
+  /** Returns whether `later` begins, or once began, with a record that the other incarnation has. */
   const hasRecordOf = async (later: Candidate, { stored }: Candidate): Promise<boolean> =>
-    stored !== null && hasAnyRecord(stored, await later.firsts(), signal)
+    stored !== null &&
+    ((await hadAnyRecord(opened, backups, stored, await later.firsts(), signal)) ||
+      (later === current && (await hadAnyRecord(opened, backups, stored, await readPurgedFirsts(), signal))))
 
   /** Returns whether a finished restore has built `later` from `earlier`. */
   const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
@@ -228,7 +261,8 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     const names = new Set(unusable.map(({ name }) => name))
     const broken = orderBackups(listing.backups.filter(({ name }) => names.has(name))).map(({ backup }) => backup)
     for await (const { key, last } of listIncarnations(broken, topic, lookup))
-      if (key !== current?.key || toTime !== null) return findRemainder(opened.store, listing, [last], signal)
+      if (key !== current?.key || toTime !== null || search.restorePurged !== undefined)
+        return findRemainder(opened.store, listing, [last], signal)
     return undefined
   }
 
@@ -237,6 +271,7 @@ const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: Abor
     lookup,
     open,
     listCandidates,
+    listChains,
     hasRecordOf,
     isRestoredFrom,
     wasSaved,
@@ -252,6 +287,15 @@ type IncarnationFinder = Awaited<ReturnType<typeof openSearch>>
 const describeOlderTopic = (topic: string, { last }: Candidate): string =>
   `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
 
+const adviseOnBadWrites = (topic: string): Message =>
+  advise`to undo bad writes, which removes every record after TIME, also the good ones:
+    ${kdr('recover', 'topic', topic, '--to-time', 'TIME')}`
+
+/** kdr cannot tell a purge from ordinary expiry, so it only offers the flag. */
+const adviseOnPurge = (topic: string): Message =>
+  advise`after a purge or a wrong retention, to restore the deleted records and keep the newer ones:
+    ${kdrWithout('--retained-only', 'recover', 'topic', topic, '--restore-purged')}; `
+
 const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: readonly string[]): SearchResult =>
   live === null
     ? {
@@ -262,7 +306,7 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
         blocked: [`${topic} exists, and the store has no earlier topic of this name that it lacks`, ...damage].join(
           '; ',
         ),
-        hint: advise`to undo bad writes or a purge: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')};
+        hint: advise`${isTrimmed(live) ? adviseOnPurge(topic) : ''}${adviseOnBadWrites(topic)};
             to find an unfinished recovery: ${kdr('runs', 'list')}`,
       }
 
@@ -297,6 +341,7 @@ const toSources = (
   continuation: null,
   original: finder.toPart(original),
   appended: later.toReversed().map((each) => finder.toPart(each)),
+  purged: null,
   damage: finder.listDamage(original.at),
   notes,
 })
@@ -305,10 +350,9 @@ const toSources = (
  * Whether the logs have begun again under the same topic id, as on emptied disks. They then begin with records that are
  * newer than the backup, at offsets for which the backup has other records. Such a topic counts as a later incarnation.
  */
-const hasBegunAgain = async (later: Candidate, { stored }: Candidate, { live }: TopicSearch): Promise<boolean> => {
+const hasBegunAgain = async (later: Candidate, { stored }: Candidate): Promise<boolean> => {
   const filled = new Map(stored?.partitions.flatMap((log) => (log.records > 0 ? [[log.partition, log] as const] : [])))
-  const ends = later.stored?.partitions.map(({ end }) => end) ?? live?.ends ?? []
-  const isShorter = ends.some((end, partition) => end < (filled.get(partition)?.end ?? 0n))
+  const isShorter = later.extents.some(({ end }, partition) => end < (filled.get(partition)?.end ?? 0n))
   const firsts = await later.firsts()
   const isNewer = ({ partition, record }: FirstRecord) => record.timestamp > (filled.get(partition)?.maxTimestamp ?? -1)
   const isReused = ({ partition, record }: FirstRecord) => record.offset < (filled.get(partition)?.end ?? 0n)
@@ -330,7 +374,7 @@ const chooseNamedSources = async (
   // Collect the incarnations that are newer than the named backup.
   const later: Candidate[] = []
   for await (const each of finder.listCandidates()) {
-    if (each.key === key && each.at > original.at && (await hasBegunAgain(each, original, search))) {
+    if (each.key === key && each.at > original.at && (await hasBegunAgain(each, original))) {
       // kdr has compared only some partitions. The others may still have records of the backup.
       later.push({ ...each, interrupted: (original.stored?.partitions.length ?? 0) > MAX_COMPARED_PARTITIONS })
       break
@@ -340,7 +384,7 @@ const chooseNamedSources = async (
     if (key === live?.id || (await finder.isRestoredFrom(each, original)))
       return {
         blocked: `${each.last?.name ?? topic} already has records of ${last.name}: kdr would restore them twice`,
-        hint: advise`leave out --backup; to undo bad writes: ${kdr('recover', 'topic', topic, '--to-time', 'TIME')};
+        hint: advise`leave out --backup; ${adviseOnBadWrites(topic)};
             to restore truncated records into a new topic: ${formatRestoreBeside({ topic, last })}`,
       }
     later.push(each)
@@ -437,6 +481,7 @@ const chooseSourcesAtTime = async (
     continuation: continuation && finder.toPart(continuation, false),
     original: finder.toPart(original),
     appended: appended.map((each) => finder.toPart(each)),
+    purged: null,
     damage: finder.listDamage(
       base === null ? 0 : parseInstant(base.last.date),
       continuationDate > toTime ? continuationDate : undefined,
@@ -444,6 +489,79 @@ const chooseSourcesAtTime = async (
     notes: [],
   }
   return { target }
+}
+
+/**
+ * Finds the incarnation whose purged records are wanted, and the later ones, newest first. It is the live topic, or the
+ * last one if that is deleted. It is an earlier one only if an unfinished recovery has saved and replaced that.
+ */
+const findPurgedIncarnation = async (finder: IncarnationFinder, { topic, live }: TopicSearch) => {
+  if (live !== null && !live.interrupted && isTrimmed(live))
+    for await (const original of finder.listCandidates()) return { original, later: [] }
+
+  const { parts } = await collectIncident(finder, topic)
+  const at = parts.findIndex((each) => !each.interrupted && isTrimmed(each))
+  const [original, later] = [parts[at], parts.slice(0, at)]
+  if (original === undefined) return null
+  return at === 0 || (await finder.wasSaved(original)) ? { original, later } : null
+}
+
+/** Chooses the sources for --restore-purged. `named` is a backup of the oldest chain to use. */
+const choosePurgedSources = async (
+  finder: IncarnationFinder,
+  search: TopicSearch,
+  named: BackupManifest | null,
+  signal: AbortSignal,
+): Promise<SearchResult> => {
+  const { topic, live, now, restorePurged } = search
+  const refuse = (why: string): SearchResult => ({
+    blocked: [why, ...finder.listDamage(0)].join('; '),
+    hint: advise`if the topic was deleted: ${kdrWithout('--restore-purged', 'recover', 'topic', topic)};
+      to find an unfinished recovery: ${kdr('runs', 'list')}`,
+  })
+  if (live?.id === null)
+    return {
+      blocked: `this Kafka has no topic ids, so kdr cannot tell which backups are of the present ${topic}`,
+      hint: advise`restore a backup under another name:
+        ${kdr('backup', 'restore', named?.name ?? 'NAME', 'all', '--topic', topic, '--topic-prefix', 'purged.')}`,
+    }
+
+  const found = await findPurgedIncarnation(finder, search)
+  if (found === null)
+    return refuse(
+      live === null
+        ? `${topic} does not exist, and no backup shows a purge of it`
+        : `${topic} has no purged records to restore`,
+    )
+
+  const { original, later } = found
+  if (named !== null && (await finder.lookup(named, topic)) !== original.key)
+    return {
+      blocked: `${named.name} is no backup of the purged topic ${topic}: it lacks that topic, or has one with another id`,
+      hint: advise`leave out --backup: ${kdr('recover', 'topic', topic, '--restore-purged')}`,
+    }
+
+  const retention = resolveRetention(original.configs, restorePurged?.defaults ?? null)
+  const request = { topic, extents: original.extents, retention, now, oldestChain: named?.chain.id ?? null }
+  const chosen = await choosePurgeSources(finder.listChains(original.key), request, signal)
+  if (chosen === null)
+    return refuse(
+      `no backup of ${topic}${named === null ? '' : ` from the chain of ${named.name} on`} has a record below its ` +
+        'log start offsets (earlier topics of this name do not count)',
+    )
+
+  const sources = toSources(finder, original, later, chosen.notes)
+  // A backup that kdr cannot use matters only if it may have offsets that the others lack.
+  const olderDamage = chosen.wantsOlder ? finder.listDamage(0, parseInstant(chosen.first.date)) : []
+  return {
+    target: {
+      ...sources,
+      base: finder.toPart({ ...original, last: chosen.first }, false),
+      continuation: sources.original,
+      purged: chosen.sources,
+      damage: chosen.hasMissingOffsets ? finder.listDamage(0) : [...olderDamage, ...sources.damage],
+    },
+  }
 }
 
 const searchSources = async (
@@ -454,8 +572,9 @@ const searchSources = async (
 ): Promise<SearchResult> => {
   const { topic, toTime, backup } = search
   const nothingFound = () => explainNoOldTopic(search, opened.store.location, finder.listDamage(0))
-  if (backup !== null)
-    return chooseNamedSources(finder, search, await findClusterBackup(opened.store, backup, search.clusterId, signal))
+  const named = backup === null ? null : await findClusterBackup(opened.store, backup, search.clusterId, signal)
+  if (search.restorePurged !== undefined) return choosePurgedSources(finder, search, named, signal)
+  if (named !== null) return chooseNamedSources(finder, search, named)
   if (toTime !== null) return (await chooseSourcesAtTime(finder, search, toTime)) ?? nothingFound()
 
   const { parts, notes } = await collectIncident(finder, topic)

@@ -188,8 +188,8 @@ interface RestorePlanInput extends RestoreCostInput {
  * is never to delete it.
  */
 const adviseOnLiveTopic = (topic: string): Message =>
-  advise`${kdrNext('recover', 'topic', topic)} brings back a deleted topic and keeps the new records, or goes back with
-    --to-time; ${kdr('recover', 'offsets', '--group', 'NAME')} sets only the offsets of a group;
+  advise`${kdrNext('recover', 'topic', topic)} brings back a deleted topic and keeps the new records, or removes bad
+    writes and all later records with --to-time; ${kdr('recover', 'offsets', '--group', 'NAME')} sets only the offsets of a group;
     --topic-prefix restores under other names`
 
 const PURGED_REASON =

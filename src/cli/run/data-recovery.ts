@@ -31,6 +31,7 @@ interface DataRecoveryFlags extends CommonOptions {
   readonly backup?: string
   readonly toTime?: Instant
   readonly retainedOnly?: boolean
+  readonly restorePurged?: boolean
 }
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
@@ -44,7 +45,7 @@ export const buildDataOptions = (
   { id, subject }: Scenario,
   stores: BackupStores,
 ): DataRecoveryOptions => {
-  const { group, backup, toTime = null, retainedOnly } = invocation.options
+  const { group, backup, toTime = null, retainedOnly, restorePurged } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
   const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
   if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
@@ -52,6 +53,16 @@ export const buildDataOptions = (
     throw usageError(`${name} is not the name of a topic`, advise`name one topic, without wildcards: ${usage}`)
   if (backup !== undefined && toTime !== null)
     throw usageError('--backup and --to-time contradict each other', 'use one of them')
+  if (restorePurged && toTime !== null)
+    throw usageError(
+      '--restore-purged and --to-time contradict each other',
+      'use one of them: --restore-purged keeps the newer records, and --to-time removes them',
+    )
+  if (restorePurged && retainedOnly)
+    throw usageError(
+      '--restore-purged and --retained-only contradict each other',
+      'use one of them: --restore-purged brings back the records that --retained-only leaves out',
+    )
   if (toTime !== null && toTime > Date.now())
     throw usageError(
       `--to-time ${formatInstant(toTime)} is in the future`,
@@ -65,6 +76,7 @@ export const buildDataOptions = (
     backup: backup === undefined ? null : toBackupName(backup),
     toTime,
     ...(retainedOnly && { retainedOnly }),
+    ...(restorePurged && { restorePurged }),
   }
 }
 
@@ -77,8 +89,21 @@ const describeGroups = ({ groups }: TopicReport): string =>
     ),
   )
 
+const listRestoredRows = ({ backups, saved, restored, purged }: TopicReport): ReportRows => {
+  // The report of a run that an older kdr has journalled lacks the field.
+  if (purged == null) return [['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`]]
+  return compact<ReportRows[number]>([
+    ['restored', `${plural(purged.records, 'purged record')} from ${joinWithLimit(backups)}`],
+    ['kept', `${plural(restored - purged.records, 'record')} that the topic still had`],
+    purged.expiring > 0 && [
+      'expiring',
+      `at least ${plural(purged.expiring, 'restored record')} beyond its retention, which Kafka deletes again`,
+    ],
+  ])
+}
+
 const listTopicRows = (report: TopicReport, selection: CommandSelection | undefined): ReportRows => {
-  const { topic, backups, saved, restored, appended, removed, unsaved, groups } = report
+  const { topic, saved, appended, removed, unsaved, groups } = report
   const readCopy = kdr(
     'backup',
     'restore',
@@ -91,7 +116,7 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
     '--no-groups',
   )
   return compact<ReportRows[number]>([
-    ['restored', `${plural(restored, 'record')} from ${backups[0] ?? saved}`],
+    ...listRestoredRows(report),
     appended > 0 && ['appended', `${plural(appended, 'record')} written since the deletion`],
     removed > 0 && ['removed', `${plural(removed, 'record')}; to read them: ${spellCommands(readCopy, selection)}`],
     saved !== null && ['saved', `the replaced topic, as ${saved}`],

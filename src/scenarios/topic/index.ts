@@ -1,5 +1,5 @@
-// Defines the scenario in which one topic of a healthy cluster was deleted, was deleted and recreated by a client, or
-// was filled with bad records.
+// Defines the scenario in which one topic of a healthy cluster was deleted, was deleted and recreated by a client, was
+// purged, or was filled with bad records.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { projectTopicDeleted } from '../../survey/projection-disasters.ts'
@@ -15,6 +15,7 @@ export const topicScenario: Scenario = {
   symptoms: [
     'A topic was deleted',
     'A topic is almost empty: a client has created it again',
+    'A purge or a wrong retention has deleted records',
     'An application has written bad records since a known time',
   ],
   objectives: { rto: minutes(60), rpoRecords: 0 },
@@ -22,12 +23,15 @@ export const topicScenario: Scenario = {
     backup: 'the backup of the old topic (default: its last one); kdr saves the present topic in the same store',
     toTime: 'remove the records after this time, as 2026-11-23T03:15:00Z',
     retainedOnly: 'leave out the records that retention or DeleteRecords had already removed from Kafka',
+    restorePurged:
+      'restore the records that a purge or a wrong retention has deleted, and keep the newer ones; with --backup, use no older chain than that one',
   },
   subject: 'topic',
   usages: [
     'orders --cluster prod --dry-run',
     'orders --bootstrap kafka1:9092 --store /var/kafka-backups',
     'orders --cluster prod --retained-only',
+    'orders --cluster prod --restore-purged',
     'orders --cluster prod --to-time 2026-11-23T03:15:00Z',
   ],
   diagnosis: null,

@@ -36,7 +36,9 @@ export const writeTopicPage = (site: PageSite): PageTexts<typeof TOPIC_STEPS> =>
       why: 'A missing permission or a running client must show before the topic is deleted.',
       actions: [
         {
-          text: 'Read the plan. To undo bad writes, add `--to-time` with the time before them, here and in the next step:',
+          text:
+            'Read the plan. After a purge or a wrong retention, add `--restore-purged`. To undo bad writes, add ' +
+            '`--to-time`, which removes every later record. Add the same flag in the next step:',
           commands: [kdrLine('recover', 'topic', 'TOPIC', '--dry-run')],
         },
       ],

@@ -2,6 +2,7 @@
 import type { CreateBackupOptions } from '../../backup/create/options.ts'
 import type { BackupStatus } from '../../backup/format/manifest.ts'
 import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import type { PurgeSummary } from '../../backup/recover/purged-records.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 
@@ -18,6 +19,8 @@ export interface DataRecoveryOptions {
    * If set, the records that Kafka had already deleted from the old topic, for example by retention, are not restored.
    */
   readonly retainedOnly?: true
+  /** If set, the topic keeps its records, and gets back those that Kafka has deleted at the start of its logs. */
+  readonly restorePurged?: true
 }
 
 /** Placeholder options, with which kdr can print the steps of a recovery although no topic or group is named. */
@@ -69,6 +72,8 @@ export interface TopicReport extends CommonReport {
   readonly restored: number
   readonly appended: number
   readonly removed: number
+  /** Null without --restore-purged. `restored` counts both the purged records and those that the topic still had. */
+  readonly purged: PurgeSummary | null
   readonly unsaved: readonly UnsavedPeriod[]
   /** `repeats` counts the appended records that the group will read a second time. */
   readonly groups: readonly { readonly group: string; readonly repeats: number }[]

@@ -1,6 +1,6 @@
-// The read-only steps of `kdr recover topic`, which brings back a deleted topic or takes a topic back to an earlier
-// time. The "live topic" is the topic of that name which the cluster has now. kdr backs it up before replacing it; that
-// backup is the "saved copy".
+// The read-only steps of `kdr recover topic`, which brings back a deleted topic or purged records, or takes a topic
+// back to an earlier time. The "live topic" is the topic of that name which the cluster has now. kdr backs it up before
+// replacing it; that backup is the "saved copy".
 //
 // 1. `findTopicIncident` chooses the backups to restore, and finds the periods that no backup covers.
 // 2. `combineTopicRecords` reads those backups and the saved copy, and counts the records to restore, append and
@@ -38,23 +38,25 @@ import {
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { toRecordChoices } from '../../backup/restore/restore-run.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
+import { describeRetention } from '../../backup/restore/topic-configs.ts'
 import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
 import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
-import { compact, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError, onKdrError } from '../../errors.ts'
-import { kdr } from '../../model/advice.ts'
+import { advise, kdr } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
-import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
+import { findBrokerDefaults, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
-import { shortfall } from '../../model/verdict.ts'
+import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatInstant, hours, type Instant, MIB, parseInstant, plural, seconds } from '../../units.ts'
-import { TOPICS_UNREADABLE } from '../restore/context.ts'
+import { surveyWithDefaults, TOPICS_UNREADABLE } from '../restore/context.ts'
 import { listPastRestores, toFoundTopic } from '../restore/earlier-restores.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
 import {
@@ -225,7 +227,7 @@ const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
 
 const resolveIncident = async (
   world: ReadWorld,
-  { name: topic, toTime, backup, store, retainedOnly }: DataRecoveryOptions,
+  { name: topic, toTime, backup, store, retainedOnly, restorePurged }: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<TopicIncident>> => {
   const signal = world.clock.deadline(hours(1))
@@ -236,7 +238,7 @@ const resolveIncident = async (
       hint: kdr('recover', 'offsets', '--group', 'NAME'),
     }
 
-  const survey = await world.survey()
+  const survey = await (restorePurged ? surveyWithDefaults(world) : world.survey())
   const found = refuseRegistryTopic(survey, topic, backup ?? 'latest') ?? findLiveTopic(survey, topic)
   if (!('target' in found)) return found
 
@@ -256,11 +258,20 @@ const resolveIncident = async (
     interrupted:
       isInLoadMode(live) || (owner !== undefined && owner.restore.abandoned !== null && isUnfinishedLoad(owner)),
     firsts: await readLiveFirstRecords(world, live, signal),
-    ends: live.extents.map(({ end }) => end),
+    extents: live.extents,
+    configs: live.shape.configs,
   }
   const search = await chooseTopicSources(
     openedStore,
-    { topic, clusterId, toTime, backup, live: liveFacts, now: foundAt },
+    {
+      topic,
+      clusterId,
+      toTime,
+      backup,
+      restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents) },
+      live: liveFacts,
+      now: foundAt,
+    },
     signal,
   )
   if ('blocked' in search) return search
@@ -336,14 +347,19 @@ export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPer
 }
 
 /**
- * Returns the backups that the records come from, in order: `base`, then the one that continues it up to --to-time,
- * then those of the later topics.
+ * Returns the backups that the records come from, in order: `base` or those with the purged records, then the one that
+ * continues them, then those of the later topics.
  */
-const listSourceBackups = ({ base, continuation, appended }: TopicSources): readonly string[] =>
-  unique([base, continuation, ...appended].flatMap((part) => part?.backup?.name ?? []))
+const listSourceBackups = ({ base, purged, continuation, appended }: TopicSources): readonly string[] =>
+  unique([
+    ...(purged?.backups ?? compact([base?.backup?.name])),
+    ...[continuation, ...appended].flatMap((part) => part?.backup?.name ?? []),
+  ])
 
 const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident): string => {
   if (live === null) return `${topic} does not exist`
+  if (sources.purged !== null && sources.original.backup === null)
+    return `${topic} has about ${plural(countOffsets(live.extents), 'record')} left`
   const laterRecords = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
   // Without a backup of the original topic, the live topic itself is the one to take back in time.
   if (sources.original.backup === null) return `${topic} has ${laterRecords} after that time`
@@ -364,7 +380,13 @@ export const findTopicIncident = (
     why: 'The newest backup may have only the topic that a client has created since. The topic id tells them apart.',
     budget: { expected: seconds(10), deadline: hours(1) },
     resolve: (world) => resolveIncident(world, options, openStore),
-    migrate: (journalled) => ({ withheld: [], chosenAt: null, remainder: null, ...journalled }),
+    migrate: ({ sources, ...journalled }) => ({
+      withheld: [],
+      chosenAt: null,
+      remainder: null,
+      ...journalled,
+      sources: { purged: null, ...(sources as object) },
+    }),
     followUps: ({ topic, remainder }) =>
       remainder === null ? [] : [adviseOnRemainder(remainder, topic, options.store)],
     preview: ({ topic, sources }, commands) => ({
@@ -375,7 +397,8 @@ export const findTopicIncident = (
       compact([
         describeIncident(incident),
         ...listSourceBackups(incident.sources).map(
-          (name, at) => `${at === 0 ? 'its records are in' : 'and in'} ${name}`,
+          (name, at) =>
+            `${at === 0 ? `its ${incident.sources.purged ? 'purged ' : ''}records are in` : 'and in'} ${name}`,
         ),
         ...incident.unsaved.map(describeUnsavedPeriod),
         ...incident.sources.damage.map((warning) => `WARNING: ${warning}`),
@@ -461,16 +484,57 @@ type TopicCombiner = ReturnType<typeof cacheTopicCombiner>
 
 const listApplicationWarnings = (
   { topic, streams }: TopicIncident,
-  { transactional }: CombineSummary,
+  { transactional, purged }: CombineSummary,
 ): readonly string[] =>
   compact([
     streams &&
       `${topic} belongs to a Kafka Streams application, whose other topics and local state stay as they are: ` +
         'delete its state folders, and check its results or reset it (kafka-streams-application-reset)',
     transactional &&
+      // With all its purged records back, the topic has every record of every transaction.
+      purged?.missing.length !== 0 &&
       `transactions write to ${topic}, and their other topics stay as they are: ` +
         'a transaction whose records here are lost or removed is now incomplete',
   ])
+
+/** Returns the purged records that no backup has, as one shortfall or none. */
+const listPurgeShortfalls = (topic: string, { purged, transactional }: CombineSummary): readonly Shortfall[] => {
+  if (purged === null || purged.missing.length === 0) return []
+  const count = sumBy(purged.missing, ({ from, to }) => Number(BigInt(to) - BigInt(from)))
+  const ranges = joinTruncatedBy(
+    purged.missing,
+    ({ partition, from, to }) => `${from} to ${BigInt(to) - 1n} of ${formatPartition({ topic, partition })}`,
+  )
+  // Transaction markers have offsets too, so the count is then no lower limit for the records.
+  const records = transactional ? null : count
+  return [shortfall('records-lost', `no backup has ${plural(count, 'purged offset')}: ${ranges}`, { records })]
+}
+
+/** Explains that the retention would undo the whole recovery. Returns null if it would keep a purged record. */
+const explainRepeatedPurge = ({ topic, sources }: TopicIncident, { purged }: CombineSummary): string | null =>
+  sources.purged === null || purged === null || purged.expiring < purged.records
+    ? null
+    : `the retention of ${topic} (${describeRetention(sources.purged.retention, null)}) would delete the ` +
+      `${plural(purged.records, 'purged record')} again`
+
+const describeCombinedRecords = (
+  { topic, live }: TopicIncident,
+  records: CombinedRecords,
+  retainedOnly: DataRecoveryOptions['retainedOnly'],
+): string => {
+  const { restored, purged, appended, removed, deleted, saved, notes } = records
+  const warnings = [...listPurgeShortfalls(topic, records).map(({ what }) => what), ...records.warnings]
+  return compact([
+    `${purged === null ? plural(restored, 'record') : plural(purged.records, 'purged record')} to restore`,
+    purged !== null && restored > purged.records && `${restored - purged.records} to keep`,
+    appended > 0 && `${appended} to append`,
+    removed > 0 && `${removed} to remove`,
+    deleted && describeDeletedRecords(deleted, { retainedOnly }),
+    saved === null && countOffsets(live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
+    ...notes,
+    ...warnings.map((warning) => `WARNING: ${warning}`),
+  ]).join('; ')
+}
 
 /** Builds the step that reads and checks every record of the recovered topic before anything is deleted. */
 export const combineTopicRecords = (
@@ -494,30 +558,30 @@ export const combineTopicRecords = (
         { toTime, retainedOnly, saved: saved?.name ?? null },
         signal,
       )
+      // The operator can correct the retention only while the topic exists.
+      const repeated = explainRepeatedPurge(topicIncident, summary)
+      if (repeated !== null && topicIncident.sources.original.backup === null)
+        return {
+          blocked: repeated,
+          hint: advise`raise its retention.ms or retention.bytes, then run
+            ${kdr('recover', 'topic', topicIncident.topic)} again`,
+        }
       return {
         target: {
           ...summary,
-          warnings: [...summary.warnings, ...listApplicationWarnings(topicIncident, summary)],
+          warnings: compact([...summary.warnings, repeated, ...listApplicationWarnings(topicIncident, summary)]),
           saved,
         },
       }
     },
-    migrate: (journalled) => ({ notes: [], ...journalled }),
-    summary: ({ restored, appended, removed, deleted, saved, warnings, notes }) =>
-      compact([
-        `${plural(restored, 'record')} to restore`,
-        appended > 0 && `${appended} to append`,
-        removed > 0 && `${removed} to remove`,
-        deleted && describeDeletedRecords(deleted, { retainedOnly }),
-        saved === null && countOffsets(incident.value().live?.extents ?? []) > 0 && 'the saved copy is not counted yet',
-        ...notes,
-        ...warnings.map((warning) => `WARNING: ${warning}`),
-      ]).join('; '),
+    migrate: (journalled) => ({ notes: [], purged: null, ...journalled }),
+    summary: (records) => describeCombinedRecords(incident.value(), records, retainedOnly),
   })
 
-const listTopicShortfalls = ({ sources, unsaved }: TopicIncident, { warnings }: CombinedRecords) => [
+const listTopicShortfalls = ({ topic, sources, unsaved }: TopicIncident, records: CombinedRecords) => [
+  ...listPurgeShortfalls(topic, records),
   ...sources.damage.map((what) => shortfall('backup-gap', what)),
-  ...warnings.map((what) => shortfall('doubt', what)),
+  ...records.warnings.map((what) => shortfall('doubt', what)),
   ...unsaved.flatMap((period) =>
     period.atLeast ? shortfall('records-lost', describeUnsavedPeriod(period), { records: period.atLeast }) : [],
   ),
@@ -532,7 +596,7 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
     budget: { expected: seconds(1) },
     resolve: async () => {
       const { topic, sources, unsaved } = incident.value()
-      const { restored, appended, removed, saved, groups } = records.value()
+      const { restored, purged, appended, removed, saved, groups } = records.value()
       const warnings = listTopicShortfalls(incident.value(), records.value()).map(({ what }) => what)
       const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: 1 })
       const backups = listSourceBackups(sources)
@@ -546,12 +610,14 @@ export const reportTopicRecovery = (incident: Decision<TopicIncident>, records: 
           restored,
           appended,
           removed,
+          purged,
           unsaved,
           groups,
           warnings,
         },
       }
     },
+    migrate: (journalled) => ({ purged: null, ...journalled }),
     shortfalls: () => listTopicShortfalls(incident.value(), records.value()),
     summary: ({ topic, restored, appended }) => `${plural(restored + appended, 'record')} for ${topic}`,
   }).step

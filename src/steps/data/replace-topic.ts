@@ -362,11 +362,14 @@ export const replaceTopic = async (
 
 const describeReplacement = (
   { live, afterTime, sources }: TopicIncident,
-  { saved, appended, removed }: CombinedRecords,
+  { saved, purged, appended, removed }: CombinedRecords,
 ): readonly string[] => {
+  const undoesPurge = purged !== null && sources.original.backup === null
+  const order = undoesPurge && `kdr loads ${plural(purged.records, 'purged record')}, then all the saved ones`
   if (saved !== null)
     return compact([
       `its records are saved as ${saved.name}`,
+      order,
       appended > 0 && `kdr appends ${plural(appended, 'record')} to the restored ones`,
       removed > 0 && `kdr removes ${plural(removed, 'record')}: only the saved copy keeps them`,
     ])
@@ -375,6 +378,7 @@ const describeReplacement = (
   if (offsets === 0 && sources.original.backup !== null) return ['it has no records']
   return compact([
     `kdr saves its ${plural(offsets, 'record')} first`,
+    order,
     afterTime === null
       ? sources.original.backup !== null && 'it appends them to the restored ones'
       : `it removes about ${plural(afterTime, 'record')}`,

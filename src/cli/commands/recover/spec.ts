@@ -54,6 +54,7 @@ const SCENARIO_FLAGS = {
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
   '--retained-only': defineScenarioFlag('retainedOnly'),
+  '--restore-purged': defineScenarioFlag('restorePurged'),
   '--restore-retention': defineScenarioFlag('restoreRetention'),
   '--no-fence': defineScenarioFlag('noFence'),
   '--connect-stopped': defineScenarioFlag('connectStopped'),

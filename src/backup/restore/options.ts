@@ -4,7 +4,7 @@
 //
 // The source is the cluster that was backed up, and the target is the one that the restore writes to.
 
-import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import { advise, kdr, type Message } from '../../model/advice.ts'
 import { formatRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } from '../../model/restore-flags.ts'
 import type { Instant } from '../../units.ts'
 import type { ArchiveReference, BackupStatus } from '../format/manifest.ts'
@@ -276,11 +276,11 @@ export interface ArchiveSource {
 }
 
 /**
- * Returns the advice for a topic that a client has written to during its restore. The operator must stop that client
- * first.
+ * Returns the advice for topics that a client has written to during their restore. The operator must stop that client
+ * first. The command names a single topic, and so keeps the choices of a recovery of that topic.
  */
-export const adviseOnForeignRecords = (): Message =>
-  advise`${kdrNext('recover', 'topic', 'NAME')} keeps its records, a restore with --existing recreate deletes them`
+export const adviseOnForeignRecords = ([topic = 'NAME', ...more]: readonly string[]): Message =>
+  advise`${kdr('recover', 'topic', more.length === 0 ? topic : 'NAME')} keeps its records, a restore with --existing recreate deletes them`
 
 /**
  * Returns the command that turns retention on again for all topics on which the restore of this backup has left it off.

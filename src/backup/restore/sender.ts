@@ -162,7 +162,7 @@ export class PartitionSender {
       if (!RETRIABLE_ERRORS.has(error)) throw batchRejectedError(this.name, error, message)
       sent.failed = { error, message }
       this.stuckSince ??= now
-    } else if (baseOffset !== sent.expected) throw foreignWriteError(this.name, sent.expected, baseOffset)
+    } else if (baseOffset !== sent.expected) throw foreignWriteError(this, sent.expected, baseOffset)
     return this.#settle()
   }
 
@@ -216,13 +216,17 @@ const batchRejectedError = (name: string, error: string, message: string | null)
     hint: 'the loaded records stay; fix the cause, then run the same command again',
   })
 
-const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrError =>
+const foreignWriteError = (
+  { name, topic }: { readonly name: string; readonly topic: string },
+  expected: bigint,
+  found: bigint,
+): KdrError =>
   new KdrError(
     `${name}: the broker stored a batch at offset ${found} instead of ${expected}: ` +
       'another producer writes to this partition',
     {
       code: 'foreign-write',
-      hint: advise`stop the other producer; then ${adviseOnForeignRecords()}`,
+      hint: advise`stop the other producer; then ${adviseOnForeignRecords([topic])}`,
     },
   )
 

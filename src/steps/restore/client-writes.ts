@@ -132,6 +132,40 @@ export const findMixedPartitions = async (
 }
 
 /**
+ * Returns a search for the partitions of a stage that have a client's record among their restored ones. It compares
+ * only what the partitions have gained since its last call. `markLoaded` exempts these partitions from then on.
+ */
+export const createClientWriteFinder = (stage: RestoreContext) => {
+  /** The offset up to which each partition is known to have only what kdr has written. */
+  const checkedUpTo = new PartitionMap<bigint>()
+
+  const find = async (now: Survey, plans: readonly PartitionRestorePlan[], world: WatchWorld, signal: AbortSignal) => {
+    // In a dry run the offsets may be only predicted, and there are then no records to compare.
+    if (now.contents.by === PROJECTED_SOURCE) return []
+
+    const grown = plans.flatMap((plan) => {
+      const [extent, overrides] = [findTargetExtent(now, plan), findTopicOverrides(now, plan.target)]
+      // A topic that has its final settings is already restored, and Kafka may have compacted it since.
+      if (extent === null || (overrides !== null && !hasLoadModeConfigs(overrides))) return []
+      const end = minOffset(extent.end, getPlannedEndOffset(plan))
+      return end > maxOffset(extent.start, checkedUpTo.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
+    })
+    if (grown.length === 0) return []
+
+    const stored = await openStoredPartitions(stage, world, signal)
+    const mixed = unique(await findMixedPartitions(stored, stage.options.toTime, world, grown, signal))
+    const mixedTopics = new Set(mixed.map(({ plan }) => plan.target))
+    for (const { plan, end } of grown) if (!mixedTopics.has(plan.target)) checkedUpTo.set(plan, end)
+    return mixed.map(({ plan }) => plan)
+  }
+
+  const markLoaded = (plans: readonly PartitionRestorePlan[]): void => {
+    for (const plan of plans) checkedUpTo.set(plan, getPlannedEndOffset(plan))
+  }
+  return { find, markLoaded }
+}
+
+/**
  * Adds a check for client writes to a stage of the restore. It returns:
  * - `restore`: the stage, whose plan loses each topic that a client is found to have used;
  * - `written`: the step that journals those topics after the load.
@@ -140,8 +174,7 @@ export const findMixedPartitions = async (
  */
 export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRestorePlan) => false) => {
   let excluded: ReadonlySet<string> = new Set()
-  /** The offset up to which each partition is known to have only what kdr has written. */
-  const checkedUpTo = new PartitionMap<bigint>()
+  const finder = createClientWriteFinder(stage)
   const exclude = (...topics: readonly string[]): void => {
     if (topics.some((topic) => !excluded.has(topic))) excluded = new Set([...excluded, ...topics])
   }
@@ -156,22 +189,8 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
       .topics.filter((plan) => isBlocked(plan) || describeTopicMismatches(now, [plan]).length > 0)
     exclude(...blockedOrMismatched.map(({ target }) => target))
 
-    // In a dry run the offsets may be only predicted, and there are then no records to compare.
-    if (now.contents.by === PROJECTED_SOURCE) return
-
-    const grown = restore.plan.value().partitions.flatMap((plan) => {
-      const [extent, overrides] = [findTargetExtent(now, plan), findTopicOverrides(now, plan.target)]
-      // A topic that has its final settings is already restored, and Kafka may have compacted it since.
-      if (extent === null || (overrides !== null && !hasLoadModeConfigs(overrides))) return []
-      const end = minOffset(extent.end, getPlannedEndOffset(plan))
-      return end > maxOffset(extent.start, checkedUpTo.get(plan) ?? 0n) ? [{ plan, start: extent.start, end }] : []
-    })
-    if (grown.length === 0) return
-
-    const stored = await openStoredPartitions(stage, world, signal)
-    const mixed = await findMixedPartitions(stored, stage.options.toTime, world, grown, signal)
-    exclude(...unique(mixed.map(({ plan }) => plan.target)))
-    for (const { plan, end } of grown) checkedUpTo.set(plan, end)
+    const mixed = await finder.find(now, restore.plan.value().partitions, world, signal)
+    exclude(...unique(mixed.map(({ target }) => target)))
   }
 
   const written: Decision<{ readonly topics: readonly string[] }> = decide({
@@ -206,9 +225,7 @@ export const watchClientWrites = (stage: RestoreContext, isBlocked = (_: TopicRe
       check,
       exclude,
       isExcluded: (topic) => excluded.has(topic),
-      markLoaded: () => {
-        for (const plan of restore.plan.value().partitions) checkedUpTo.set(plan, getPlannedEndOffset(plan))
-      },
+      markLoaded: () => finder.markLoaded(restore.plan.value().partitions),
     },
   }
   return { restore, written }

@@ -18,7 +18,7 @@ import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import type { StageIdPrefix } from '../../backup/restore/step-ids.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listExcludedTopics, listRestoreTargetNames } from '../../backup/topic-selection.ts'
-import { compact, pick, sumBy } from '../../collections.ts'
+import { compact, pick, sumBy, unique } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, Precaution, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
@@ -402,7 +402,7 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
       // With a `watch`, the restore takes such a topic out of its plan instead of ending.
       if (foreign.length === 0 || restore.watch !== undefined) return null
 
-      const instead = advise`stop the applications that write to it; then ${adviseOnForeignRecords()}`
+      const instead = advise`stop the applications that write to it; then ${adviseOnForeignRecords(unique(foreign.map(({ target }) => target)))}`
       return buildRefusal(
         'only-ours',
         'it has more records than the backup: another client writes to it',

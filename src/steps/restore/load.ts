@@ -13,7 +13,7 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
 import { LOAD_STEP_ID, PRESERVE_OFFSETS_STEP_ID } from '../../backup/restore/step-ids.ts'
-import { sumBy } from '../../collections.ts'
+import { joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, type Message } from '../../model/advice.ts'
@@ -24,6 +24,7 @@ import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, minutes, plural } from '../../units.ts'
 import { coordinateLoaderPods, coordinateShards } from '../shards/coordinator.ts'
+import { createClientWriteFinder } from './client-writes.ts'
 import {
   checkLoadProgress,
   countUnloadedRecords,
@@ -53,20 +54,22 @@ import {
   LOAD_STEP_TIMEOUT_MS,
   type LoadSource,
   loadPlannedPartitions,
+  samplePartitionPlans,
   waitForHighWatermarks,
 } from './loader.ts'
 import { waitForOffsets } from './readable-offsets.ts'
 
 const PARALLEL_FILLER_CHECKS = 8
 
-const adviseStoppingWriters = (): Message => advise`stop the clients that write to it; then ${adviseOnForeignRecords()}`
+const adviseStoppingWriters = (plans: readonly PartitionRestorePlan[]): Message =>
+  advise`stop the clients that write to it; then ${adviseOnForeignRecords(unique(plans.map(({ target }) => target)))}`
 
 const foreignRecordError = (plan: PartitionRestorePlan, offset: bigint): KdrError => {
   const partition = formatTargetPartition(plan)
   const message = `${partition} has a record at offset ${offset} that another client wrote: kdr deletes nothing there`
   return new KdrError(message, {
     code: 'foreign-write',
-    hint: adviseStoppingWriters(),
+    hint: adviseStoppingWriters([plan]),
   })
 }
 
@@ -141,7 +144,7 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
 const resolveWithOffsets =
   (
     restore: RestoreContext,
-    resolve: (now: Survey) => StepResolution<RestoreLoadScope>,
+    resolve: (now: Survey, world: ReadWorld, signal: AbortSignal) => Promise<StepResolution<RestoreLoadScope>>,
     isNeeded = (_: PartitionRestorePlan) => true,
   ) =>
   async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
@@ -155,7 +158,7 @@ const resolveWithOffsets =
     // safety check before the write reads them all.
     const { now } = await waitForOffsets(world, listRemainingPartitions, signal)
     const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions.filter(isNeeded))
-    return unreadable === null ? resolve(now) : { unknown: unreadable }
+    return unreadable === null ? resolve(now, world, signal) : { unknown: unreadable }
   }
 
 type BaseOffsetSpec = Pick<WriteStep<unknown>, 'id' | 'title' | 'why' | 'recheckOnResume' | 'keepsTarget'>
@@ -171,7 +174,7 @@ const buildBaseOffsetStep = (restore: RestoreContext, spec: BaseOffsetSpec): Ste
     budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
     resolve: resolveWithOffsets(
       restore,
-      (now) => {
+      async (now) => {
         const left = listPartitionsBeforeBaseOffset(restore, now)
         if (left.length === 0) return { nothing: 'every partition is already at its offset' }
         const records = sumBy(left, (plan) => Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)))
@@ -255,8 +258,34 @@ const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['
   return `${rate}${scope}, in ${shards} shards: this kdr loads the first one`
 }
 
-export const loadRecords = (restore: RestoreContext): Step =>
-  act<RestoreLoadScope>({
+/**
+ * Returns the check that blocks a load if a client has written to its partitions. The guards cannot see that client,
+ * because kdr itself may be the producer of a topic that it loads. Its records would count as loaded ones.
+ */
+const createClientWriteCheck = (restore: RestoreContext) => {
+  const finder = createClientWriteFinder(restore)
+  return async (now: Survey, world: ReadWorld, signal: AbortSignal) => {
+    // `watch` has just taken such topics out of the plan. Pods compare their own partitions, close to the store.
+    if (restore.watch !== undefined || restore.options.pods !== undefined) return null
+    // Each comparison reads a segment of the backup, so take only a sample of the partitions that seem to be loaded.
+    const { partitions } = restore.plan.value()
+    const sample = new Set(samplePartitionPlans(partitions))
+    const suspects = partitions.filter(
+      (plan) => sample.has(plan) || findTargetExtent(now, plan)?.end !== getPlannedEndOffset(plan),
+    )
+    const written = await finder.find(now, suspects, world, signal)
+    if (written.length === 0) return null
+    const names = joinTruncatedBy(written, formatTargetPartition, 3)
+    return {
+      blocked: `another client writes to ${names}: kdr has found records there that are not in the backup`,
+      hint: adviseStoppingWriters(written),
+    }
+  }
+}
+
+export const loadRecords = (restore: RestoreContext): Step => {
+  const checkClientWrites = createClientWriteCheck(restore)
+  return act<RestoreLoadScope>({
     id: toStepId(restore, LOAD_STEP_ID),
     keepsTarget: restore.watch !== undefined,
     closes: 'earlier-steps',
@@ -269,7 +298,9 @@ export const loadRecords = (restore: RestoreContext): Step =>
     aspects: ['contents'],
     ...protectStep(restore, noForeignRecordsGuard(restore)),
     budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS, settleTimeout: DEFAULT_STALL_TIMEOUT_MS },
-    resolve: resolveWithOffsets(restore, (now) => {
+    resolve: resolveWithOffsets(restore, async (now, world, signal) => {
+      const refusal = await checkClientWrites(now, world, signal)
+      if (refusal !== null) return refusal
       const { partitions } = restore.plan.value()
       const left = partitions.filter((plan) => countUnloadedRecords(now, plan) > 0n)
       if (left.length === 0) return { nothing: 'every partition already has its records' }
@@ -292,3 +323,4 @@ export const loadRecords = (restore: RestoreContext): Step =>
       })),
     done: (now) => checkLoadProgress(restore, now),
   })
+}

@@ -215,7 +215,7 @@ const foreignWriteError = (plan: PartitionRestorePlan, because: string): KdrErro
   new KdrError(`${formatTargetPartition(plan)}: ${because}`, {
     code: 'foreign-write',
     exit: 'refused',
-    hint: advise`stop the clients that write to it; then ${adviseOnForeignRecords()}`,
+    hint: advise`stop the clients that write to it; then ${adviseOnForeignRecords([plan.target])}`,
   })
 
 /** Throws `foreign-write` unless the records already in each partition are the ones that this backup would load. */

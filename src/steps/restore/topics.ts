@@ -79,9 +79,11 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
     return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]
   })
 
-const adviseOnMismatch = (): Message =>
+const adviseOnMismatch = (now: Survey, plans: readonly TopicRestorePlan[]): Message =>
   advise`another client created it meanwhile (auto.create.topics.enable?):
-    stop that client; then ${adviseOnForeignRecords()}`
+    stop that client; then ${adviseOnForeignRecords(
+      plans.flatMap((plan) => (describeTopicMismatches(now, [plan]).length > 0 ? [plan.target] : [])),
+    )}`
 
 const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const left = filterExistingTopics(now, topics)
@@ -157,12 +159,17 @@ export const toNewTopics = (restore: RestoreContext, plans: readonly TopicRestor
 const checkTopicsCreated = (
   now: Survey,
   { topics }: RestoreTopicsTarget,
-  mismatch: string | undefined,
+  compared: readonly TopicRestorePlan[],
 ): StepProgress => {
   const existing = filterExistingTopics(now, topics)
   if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
+  const [mismatch] = describeTopicMismatches(now, compared)
   if (mismatch !== undefined)
-    return { state: 'not-started', detail: mismatch, fatalReason: advise`${mismatch}; ${adviseOnMismatch()}` }
+    return {
+      state: 'not-started',
+      detail: mismatch,
+      fatalReason: advise`${mismatch}; ${adviseOnMismatch(now, compared)}`,
+    }
   const measure = { done: existing.length, total: topics.length, unit: 'topics' }
   return existing.length === topics.length
     ? { state: 'done', detail: `${plural(topics.length, 'topic')} created`, measure }
@@ -201,7 +208,8 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
       const existing = filterExistingTopics(now, planned)
       if (existing === null) return { unknown: TOPICS_UNREADABLE }
       const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
-      if (mismatch !== undefined && !allowsMismatch) return { blocked: mismatch, hint: adviseOnMismatch() }
+      if (mismatch !== undefined && !allowsMismatch)
+        return { blocked: mismatch, hint: adviseOnMismatch(now, restore.plan.value().topics) }
       const found = new Set(existing)
       const missing = planned.filter((name) => !found.has(name))
       return missing.length === 0 ? { nothing: 'every topic already exists' } : { target: { topics: missing } }
@@ -234,10 +242,5 @@ export const createRestoredTopics = (restore: RestoreContext, { allowsMismatch =
       withTopicOverrides(restore, now, target, (plan) =>
         known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected'),
       ),
-    done: (now, target) =>
-      checkTopicsCreated(
-        now,
-        target,
-        allowsMismatch ? undefined : describeTopicMismatches(now, getTopicPlans(restore, target))[0],
-      ),
+    done: (now, target) => checkTopicsCreated(now, target, allowsMismatch ? [] : getTopicPlans(restore, target)),
   })

@@ -101,7 +101,7 @@ export const BROKER_START_CASES = [
 ]
 
 /** The id of the one schema that was registered after the backup of `openLossWithRegistry`. */
-export const NEWER_SCHEMA_ID = 13
+const NEWER_SCHEMA_ID = 13
 
 /** A lost cluster with two registries. Its backup has the sample schemas. */
 export const openLossWithRegistry = async (): Promise<CompleteLossSetup> => {

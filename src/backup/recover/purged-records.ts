@@ -54,7 +54,7 @@ export interface PurgeSources {
 }
 
 /** Purged offsets that no backup has: from `from` up to, not including, `to`. */
-export interface MissingOffsets {
+interface MissingOffsets {
   readonly partition: number
   readonly from: string
   readonly to: string

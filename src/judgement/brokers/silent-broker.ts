@@ -1,16 +1,11 @@
 // Advises on a broker that runs and is registered, but does not answer kdr. Either it hangs, most often on a stalled
 // disk, or only kdr cannot reach it. status.ts decides which of the two kdr can prove.
 
-import { unique } from '../../collections.ts'
-import type { Guard } from '../../engine/step.ts'
 import { advise, adviseLongerTimeout, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
-import { hasFacts, listAllBrokerIds, listUnmatchedBrokerNodes } from '../../model/facts.ts'
-import { ELR_ERASURE_WARNING, formatPartition, type PartitionRow } from '../../model/partitions.ts'
+import { hasFacts, listAllBrokerIds } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type BrokerTarget, joinTruncated } from '../findings.ts'
-import { minIsrGuard } from '../guards/partitions.ts'
-import { isBrokerUp, isHungWhileRegistered, isSilentWithoutProof, listHostedPartitions } from './status.ts'
+import { isBrokerUp, isSilentWithoutProof } from './status.ts'
 
 export const adviseDiskRepair = (brokers: readonly number[]): string =>
   `repair the ${brokers.length === 1 ? 'disk' : 'disks'} of ${nameBrokers(brokers)} (see dmesg and the storage system)`
@@ -29,45 +24,4 @@ export const findSilentBrokerAdvice = (now: Survey): Message | null => {
   return broker !== undefined && others.length === 0 && ids.length > 1 && isSilentWithoutProof(now, broker)
     ? adviseOnSilentBroker(broker)
     : null
-}
-
-/** Advises on the partitions that the stop would leave below min ISR. */
-const adviseOnHungReplicas = (broker: number, rows: readonly PartitionRow[], isProven: boolean): string => {
-  const repair = `${isProven ? '' : 'if it hangs, '}${adviseDiskRepair([broker])}`
-  const countOthers = ({ isr }: PartitionRow) => isr.filter((id) => id !== broker).length
-  const lastInSync = rows.filter((row) => countOthers(row) === 0)
-  if (lastInSync.length > 0)
-    return (
-      `${repair}, and leave the broker running. It is the last in-sync replica of ` +
-      `${joinTruncated(lastInSync.map(formatPartition))}, and no other replica can catch up while it hangs`
-    )
-
-  const smallestIsr = rows.reduce((least, row) => Math.min(least, countOthers(row)), Number.POSITIVE_INFINITY)
-  return (
-    `${repair}: no replica catches up on it or from it before that. Or lower min.insync.replicas of ` +
-    `${joinTruncated(unique(rows.map(({ topic }) => topic)))} to ${smallestIsr} for now. ${ELR_ERASURE_WARNING}`
-  )
-}
-
-/**
- * Returns the guard `min-isr` for the stop of a broker that may be silent. Its usual advice is to wait, but no replica
- * catches up on a hung broker or from it.
- */
-export const silentAwareMinIsrGuard = <T extends BrokerTarget>(): Guard<T> => {
-  const guard = minIsrGuard<T>()
-  const check: Guard<T>['check'] = (now, target) => {
-    const [refusals, { broker }] = [guard.check(now, target), target]
-    const isProven = isHungWhileRegistered(now, broker)
-    if (!isProven && !isSilentWithoutProof(now, broker)) return refusals
-    if (!hasFacts(now, 'members', 'brokers', 'partitions', 'reassigning')) return refusals
-    // The guard first refuses for a reassignment or another broker, and its advice for those stays.
-    const areOthersUp = listAllBrokerIds(now).every((id) => id === broker || isBrokerUp(now, id))
-    if (now.reassigning.value.length > 0 || !areOthersUp || listUnmatchedBrokerNodes(now).length > 0) return refusals
-    return refusals.map((refusal) => {
-      const names = new Set(refusal.protects)
-      const rows = listHostedPartitions(now.partitions.value, broker).filter((row) => names.has(formatPartition(row)))
-      return refusal.lacksData ? refusal : { ...refusal, instead: adviseOnHungReplicas(broker, rows, isProven) }
-    })
-  }
-  return { ...guard, check }
 }

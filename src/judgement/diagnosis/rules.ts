@@ -21,7 +21,7 @@ import {
   type Verdict,
 } from '../../model/survey.ts'
 import { planConnectionRepair } from '../brokers/connection-repair.ts'
-import { adviseDiskRepair, silentAwareMinIsrGuard } from '../brokers/silent-broker.ts'
+import { adviseDiskRepair } from '../brokers/silent-broker.ts'
 import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode, isHungWhileRegistered } from '../brokers/status.ts'
 import {
   type CheckOutcome,
@@ -33,6 +33,7 @@ import {
   passCheck,
   skipCheck,
 } from '../findings.ts'
+import { silentAwareMinIsrGuard } from '../guards/silent-broker-stop.ts'
 import type { TrimmedBroker } from '../loss/removed-segments.ts'
 import { adviseNetworkCheck } from '../plans/stalled-links.ts'
 import { findUnreadWorkload } from '../survey-views.ts'

@@ -15,7 +15,6 @@ import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, findCommonSetting, listNodesStartedWith } from '../../model/node.ts'
 import { UNCLEAN_ELECTION_KEY } from '../../model/partitions.ts'
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
-import { silentAwareMinIsrGuard } from '../brokers/silent-broker.ts'
 import { hasQuorum, isHungWhileRegistered } from '../brokers/status.ts'
 import {
   type BrokerTarget,
@@ -54,6 +53,7 @@ import {
   uncleanKnownGuard,
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, noToolManagesNodeGuard } from './platform.ts'
+import { silentAwareMinIsrGuard } from './silent-broker-stop.ts'
 import { checkZooKeeperDisk } from './zookeeper-disk.ts'
 
 const adviseOtherVoter = (): Message =>

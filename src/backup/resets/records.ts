@@ -58,9 +58,10 @@ const mapNewestRows = (chain: readonly ArchiveManifest[], topics: ReadonlySet<st
   return groupBy([...newest.values()], ({ topic }) => topic)
 }
 
-const hasNewestRecord = async (kafka: OffsetReader, row: PartitionBackup, signal: AbortSignal): Promise<boolean> => {
+/** Whether the log has the backup's newest record, at the offset `from` or later. */
+const hasNewestRecord = async (kafka: OffsetReader, row: PartitionBackup, signal: AbortSignal, from = 0) => {
   const [answer] = await kafka.offsets({ kind: 'since', time: row.maxTimestamp }, [row], signal)
-  return answer?.timestamp === row.maxTimestamp
+  return answer?.timestamp === row.maxTimestamp && answer.offset.known && answer.offset.value >= from
 }
 
 /** Looks for the newest record that the backup has of a partition, by its timestamp, which a restore keeps. */
@@ -98,8 +99,16 @@ export const hasBackedUpRecords = async (
  * enough: a restore gives it at least one offset for each record. A log with its old id must reach its old end, unless
  * all its records were written again.
  */
-const hasWholeLog = async (kafka: LogReader, row: PartitionBackup, isSameTopic: boolean, signal: AbortSignal) => {
-  if (!(await hasNewestRecord(kafka, row, signal))) return false
+const hasWholeLog = async (
+  kafka: LogReader,
+  row: PartitionBackup,
+  { lost, differs }: ShrunkenTopic,
+  isSameTopic: boolean,
+  signal: AbortSignal,
+) => {
+  // Timestamps need not rise, so the newest record may have survived a rollback. It then proves no return.
+  const firstLost = differs && isSameTopic ? Number(row.end) - lost : 0
+  if (!(await hasNewestRecord(kafka, row, signal, firstLost))) return false
   const [end] = await kafka.offsets({ kind: 'high-watermark' }, [row], signal)
   if (!end?.offset.known || end.offset.value < Math.min(row.records, Number(row.end))) return false
   if (!isSameTopic || row.leaderEpoch < 0) return true
@@ -121,12 +130,13 @@ export const selectLackingTopics = async (
 ): Promise<readonly ShrunkenTopic[]> => {
   const newest = mapNewestRows(chain, new Set(topics.map(({ name }) => name)))
   const back = new Set<string>()
-  const check = async ({ name, partitions }: ShrunkenTopic): Promise<void> => {
+  const check = async (loss: ShrunkenTopic): Promise<void> => {
+    const { name, partitions } = loss
     const topic = table.topic(name)
     const rows = (newest.get(name) ?? []).filter((row) => partitions.length === 0 || partitions.includes(row.partition))
     if (topic === undefined || topic.isLoading === true || rows.length === 0) return
     for (const row of rows.slice(0, PARTITIONS_PER_TOPIC))
-      if (!(await hasWholeLog(kafka, row, topic.id === row.topicId, signal))) return
+      if (!(await hasWholeLog(kafka, row, loss, topic.id === row.topicId, signal))) return
     back.add(name)
   }
   for (const chunk of inChunks(topics, PARALLEL_TOPICS)) {

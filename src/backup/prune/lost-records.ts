@@ -101,18 +101,27 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
 const hasBackups = ({ clusterId }: ResetNote, backups: readonly BackupManifest[]): boolean =>
   backups.some(({ cluster_id }) => cluster_id === clusterId)
 
+/** Lists the backups from which the restore of this note has taken its records. */
+const listSources = (note: ResetNote, backups: readonly BackupManifest[]): readonly string[] =>
+  [note, ...(note.otherSources ?? []).map((source) => ({ ...note, source }))].flatMap(
+    (each) => findNotedBackup(backups, each)?.name ?? [],
+  )
+
 /** Lists the holds that these notes call for. `truncated` has, by cluster id, what the backups themselves show. */
 const listHolds = (
   notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
   truncated: ReadonlyMap<string | null, TruncatedTopics>,
 ): readonly LossHold[] => {
-  const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | [] => {
+  const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | LossHold[] => {
     if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
-    if (!isOpenReset(loss)) return holdLostRecords(loss.backup.name, topics)
+    // A loss right after a recovery has taken records of all the backups that it has combined.
+    const load = notes.find(({ kind, at }) => kind === 'loaded' && at === loss.note.lastSeenAt)
+    const names = unique([loss.backup.name, ...(load === undefined ? [] : listSources(load, backups))])
+    if (!isOpenReset(loss)) return names.map((name) => holdLostRecords(name, topics))
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
-    return { backup: loss.backup.name, why, isOpenReset: true, topics: null }
+    return names.map((backup) => ({ backup, why, isOpenReset: true, topics: null }))
   })
   holds.push(...notes.flatMap((note) => (hasBackups(note, backups) ? holdNewerBackups(note, notes, backups) : [])))
   for (const [id, found] of truncated) {
@@ -146,7 +155,7 @@ export const findLossHolds = async (
   const unsaved = await findUnsavedRestores(store, inventory, notes, signal)
   if (unsaved.size === 0) return holds
   const sources = [...unsaved].flatMap((note) =>
-    (note.restore ?? note.source) && hasBackups(note, backups) ? (findNotedBackup(backups, note)?.name ?? []) : [],
+    (note.restore ?? note.source) && hasBackups(note, backups) ? listSources(note, backups) : [],
   )
   const saved = notes.filter((note) => !unsaved.has(note))
   const isHeld = (name: string, among: readonly LossHold[]) => among.some(({ backup }) => backup === name)

@@ -10,6 +10,8 @@ type LoadedPartition = Pick<PartitionRestorePlan, 'target' | 'partition' | 'base
 /** The partitions that a restore of some topics has written, and the backup with their records. */
 export interface TopicLoad {
   readonly backup: string
+  /** All backups with their records, if a recovery has combined several. */
+  readonly sources?: readonly string[]
   readonly partitions: readonly LoadedPartition[]
 }
 

@@ -72,6 +72,8 @@ const noteSchema = v.object({
   ),
   /** The backup from which the topics of a `loaded` note come. */
   source: v.optional(v.string()),
+  /** The further backups from which kdr recover topic has taken records. */
+  otherSources: v.optional(v.array(v.string())),
   /** When the restore has finished, if another command has written its note later. */
   restoredAt: v.optional(v.number()),
   /** Set if the restore itself wrote the note. */

@@ -85,7 +85,9 @@ const listLoadNotes = ({ loaded, present: { clusterId }, table }: ResetContext, 
     return topic && isUserTopic(name) ? { name, id: topic.id, ...describeLoadedLogs(partitions, table) } : []
   })
   if (loaded === undefined || topics.length === 0) return []
-  return [{ kind: 'loaded', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics, source: loaded.backup }]
+  const otherSources = (loaded.sources ?? []).filter((name) => name !== loaded.backup)
+  const sources = { source: loaded.backup, ...(otherSources.length > 0 && { otherSources }) }
+  return [{ kind: 'loaded', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics, ...sources }]
 }
 
 const MAX_WITNESS_TOPICS = 100

@@ -350,7 +350,7 @@ export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPer
  * Returns the backups that the records come from, in order: `base` or those with the purged records, then the one that
  * continues them, then those of the later topics.
  */
-const listSourceBackups = ({ base, purged, continuation, appended }: TopicSources): readonly string[] =>
+export const listSourceBackups = ({ base, purged, continuation, appended }: TopicSources): readonly string[] =>
   unique([
     ...(purged?.backups ?? compact([base?.backup?.name])),
     ...[continuation, ...appended].flatMap((part) => part?.backup?.name ?? []),

@@ -87,6 +87,33 @@ it.each([
   expect((await run(1, 'diagnose --check')).text).toContain(`Lost: ${figure} backed-up record`)
 })
 
+it('reports a rollback that has left the record with the highest timestamp', async () => {
+  const { run, cluster, backUp } = await stage()
+  for (const records of listRecords(cluster, 'orders'))
+    for (const record of records.slice(1)) Object.assign(record, { timestamp: 1000 })
+  await backUp()
+  rollBack(cluster, ['orders'], 1)
+  await produce(cluster, ['orders'], 'x', 'y', 'z')
+  await backUp()
+  expect((await run(1, 'diagnose --check')).text).toMatch(/Lost: at least \d backed-up records? of orders/)
+})
+
+it('keeps the backup with the purged records after their recovery, and after a cut of them', async () => {
+  const { run, cluster, backUp, prune, isStored } = await stage()
+  const backup = await backUp()
+  await cluster.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 3n }], NO_ABORT)
+  await produce(cluster, ['orders'], 'd')
+  await backUp()
+  await run(0, `recover topic orders --restore-purged ${GRANTS}`)
+  await prune()
+  expect(isStored(backup)).toBe(true)
+
+  truncate(cluster, ['orders'], 0)
+  await backUp()
+  await prune()
+  expect(isStored(backup)).toBe(true)
+})
+
 it('counts a partition that the rollback has taken from its topic', async () => {
   const { run, cluster, backUp } = await stage()
   await cluster.write.restore.createPartitions(new Map([['orders', 2]]), NO_ABORT)
@@ -98,11 +125,12 @@ it('counts a partition that the rollback has taken from its topic', async () => 
 
 it('raises no alarm for producers whose clocks are ahead', async () => {
   const { run, cluster } = await stage()
+  // Not the first record: unlike Kafka, the simulator answers a probe with a part of the batch that the backup has.
   for (const [at, topic] of TOPICS.entries())
     for (const records of listRecords(cluster, topic))
-      Object.assign(records[at] ?? {}, { timestamp: cluster.ports.clock.now() + 60_000 * 10 ** at })
+      Object.assign(records[Math.max(1, at)] ?? {}, { timestamp: cluster.ports.clock.now() + 60_000 * 10 ** at })
   for (const flags of ['', ' --incremental', '']) {
-    expect((await run(0, `backup create${flags}`)).text).not.toContain('warning')
+    expect((await run(0, `backup create${flags}`)).text).not.toMatch(/warning|truncated/)
     await run(0, 'diagnose --check')
   }
 })

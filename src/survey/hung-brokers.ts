@@ -32,7 +32,8 @@ const listDroppedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspe
 
 /**
  * Reads from the witnesses the offsets that rise only while the suspect works: the log end offsets of its followers,
- * and the high watermarks of the partitions in whose ISR it follows.
+ * and the high watermarks of the partitions in whose ISR it follows. Throws if none could be read, because that does
+ * not show that they stand still.
  */
 const readWorkOffsets = async (
   kafka: KafkaReader,
@@ -41,23 +42,25 @@ const readWorkOffsets = async (
   signal: AbortSignal,
 ): Promise<BrokerWatch['offsets']> => {
   const read = async (query: OffsetQuery, partitions: readonly PartitionRow[]) =>
-    (await kafka.offsets(query, partitions, signal)).flatMap((answer) =>
-      answer.offset.known
-        ? [[`${formatPartition(answer)} ${JSON.stringify(query)}`, answer.offset.value] as const]
-        : [],
-    )
+    (await kafka.offsets(query, partitions, signal)).map((answer) => ({
+      key: `${formatPartition(answer)} ${JSON.stringify(query)}`,
+      offset: answer.offset,
+    }))
   const followed = rows.filter(({ leader, isr }) => witnesses.has(leader) && isr.includes(id))
   const ledByFollower = groupBy(
     rows.filter(({ leader }) => leader === id),
     ({ isr }) => isr.find((each) => witnesses.has(each)),
   )
-  const offsets = await Promise.all([
+  const batches = await Promise.all([
     followed.length === 0 ? [] : read({ kind: 'high-watermark' }, followed),
     ...Array.from(ledByFollower, ([broker, led]) =>
       broker === undefined ? [] : read({ kind: 'local-end', broker }, led),
     ),
   ])
-  return new Map(offsets.flat())
+  const answers = batches.flat()
+  const offsets = new Map(answers.flatMap(({ key, offset }) => (offset.known ? [[key, offset.value] as const] : [])))
+  if (answers.length > 0 && offsets.size === 0) throw new Error('the other brokers have returned no offset')
+  return offsets
 }
 
 /** Omits the partitions in which a working replica may stay out of sync for hours. An unread throttle may be one. */

@@ -3,7 +3,13 @@
 
 import { compact } from '../../collections.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
-import { getBrokerStatus, hasQuorum, isBrokerWithoutNode, isIsrHidden } from '../../judgement/brokers/status.ts'
+import {
+  getBrokerStatus,
+  hasQuorum,
+  isBrokerWithoutNode,
+  isHungWhileRegistered,
+  isIsrHidden,
+} from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
@@ -74,6 +80,13 @@ const classifyBrokers = (now: SurveyWith<'members'>, gone: readonly number[]): S
   if (goneButUp.length > 0)
     return {
       blocked: `${nameBrokers(goneButUp, 'is', 'are')} not down: --gone is only for brokers that will not come back`,
+    }
+  // No replica can be moved away from a hung leader, and a running reassignment would then prevent its stop.
+  const goneButRegistered = gone.filter((id) => isHungWhileRegistered(now, id))
+  if (goneButRegistered.length > 0)
+    return {
+      blocked: `${nameBrokers(goneButRegistered, 'hangs, but is', 'hang, but are')} still registered: --gone is only for brokers that have stopped`,
+      hint: kdr('diagnose'),
     }
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }

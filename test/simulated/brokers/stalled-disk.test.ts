@@ -8,6 +8,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
+import { unknown } from '../../../src/model/known.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -129,6 +130,12 @@ describe('the stop of a hung broker', () => {
     expect(listStops(simulation)).toEqual([])
   })
 
+  it('must come before --gone', async () => {
+    const simulation = await openStalled({ ids: [1, 2, 3, 4] })
+    const { outcome, why } = await run(simulation, 'recover multi-broker --gone 2')
+    expect([outcome, why]).toEqual(['refused', expect.stringContaining('broker 2 hangs, but is still registered')])
+  })
+
   it('comes after the start of a dead broker', async () => {
     const topics = [{ name: 'orders', partitions: 6, configs: { 'min.insync.replicas': '1' } }]
     const simulation = await openStalled({ topics })
@@ -211,6 +218,16 @@ describe('a silent broker that no other broker shows to hang', () => {
     reassignSimPartition(simulation.state, simulation.state.partition('orders', 0), [1, 2, 4])
     await stall(simulation, 'kafka1')
     expect((await run(simulation, 'recover single-broker --broker 1')).why).toContain('a reassignment is running')
+  })
+
+  it('does not count as hung if kdr cannot read the offsets that would show its work', async () => {
+    const simulation = openHidden()
+    dropFromIsr(simulation)
+    const { ports } = simulation
+    const offsets: typeof ports.kafka.offsets = async (...args) =>
+      (await ports.kafka.offsets(...args)).map((each) => ({ ...each, offset: unknown('no answer', 'ListOffsets') }))
+    const survey = await takeSurvey({ ...simulation, ports: { ...ports, kafka: { ...ports.kafka, offsets } } })
+    expect(getBrokerStatus(survey, 2).status).toBe('unknown')
   })
 
   it('counts as hung once it stays out of an ISR, unless it shows a sign of work', async () => {

@@ -106,6 +106,14 @@ interface PageEventFields {
 /** An entry that is hash-chained and synced to disk before the thing that it announces happens. */
 export type JournalEntry = DurableEntry<JournalOutcome>
 
+export interface DownNode {
+  readonly member: string
+  /** True if the node is paused, or runs without serving. */
+  readonly hasProcess: boolean
+  /** When its process started. Without a process: when the last one ended, unless its start had failed. */
+  readonly since: string | null
+}
+
 export type RunStarted = Extract<JournalEntry, { readonly type: 'run.started' }>
 
 /** An entry as it is read back or shown. Its outcome is a plain string, which needs no evidence. */
@@ -322,14 +330,6 @@ type DurableEntry<Word> =
       readonly lost: number
       readonly problems: readonly string[]
     }
-
-export interface DownNode {
-  readonly member: string
-  /** True if the node is paused, or runs without serving. */
-  readonly hasProcess: boolean
-  /** When its process started. Without a process: when the last one ended, unless its start had failed. */
-  readonly since: string | null
-}
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =

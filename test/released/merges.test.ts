@@ -46,7 +46,9 @@ it('starts a new backup chain after a merged full backup, which may contain valu
 })
 
 it('continues the chain of a merged full backup, and merges its incremental backups with new ones', async () => {
-  const [world, orders] = [new ProtectedStore(store), makeFakePartition(makeBatch(0, 30))]
+  // A log continues the sample only if its last batch has the time of the sample's.
+  const orders = makeFakePartition(makeBatch(0, 30, { timestamp: Date.parse('2026-11-28T00:00:10Z') }))
+  const world = new ProtectedStore(store)
   world.cluster.topic('orders', orders)
   appendBatch(orders, 5)
   world.now = NOW

@@ -10,7 +10,8 @@
 // A step that only reads has stages 1 and 5. An intent that was never settled is called open. After a crash or a
 // failure, kdr checks on the cluster whether an open intent has taken effect, and never repeats it blindly.
 
-import { errorText } from '../errors.ts'
+import { isDeepStrictEqual } from 'node:util'
+import { errorText, hasCode } from '../errors.ts'
 import { advise, spellCommands } from '../model/advice.ts'
 import { explainUnread } from '../model/facts.ts'
 import type { OwnStep } from '../model/own-steps.ts'
@@ -153,6 +154,8 @@ const readWithDecisions = async <T>(context: RunContext, read: () => Promise<T>)
 }
 
 const REPEAT_PAUSE_MS = seconds(3)
+/** A task fails if a quota holds back the same deletion this often. */
+const MAX_QUOTA_WAITS = 10
 
 /**
  * Runs one step until it succeeds, is skipped or ends the run. After each failure, the failure handler chooses whether
@@ -173,6 +176,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
   context.lateDecisionsRead.clear()
   const mayRepeat = createRepeatRule(context)
   const noteRepeat = noteOnce(context)
+  const heldBack: unknown[] = []
   let nextAttempt = () => startOrResumeStep(context, step, key)
   for (;;) {
     const beganAt = deps.ports.clock.monotonic()
@@ -185,9 +189,12 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       context.sharedSurvey.discard()
       if (error instanceof OutdatedGuardsError) {
         // The request was not sent, so the step finds what is left to do, and passes its guards again.
+        const target = context.open.get(key)
         context.open.delete(key)
         nextAttempt = () => attemptStep(context, step, key)
-        continue
+        if (!hasCode(error, 'quota-waited')) continue
+        heldBack.push(target)
+        if (heldBack.filter((each) => isDeepStrictEqual(each, target)).length < MAX_QUOTA_WAITS) continue
       }
       if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
         continue

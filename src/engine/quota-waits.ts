@@ -8,7 +8,7 @@ import { formatDuration, seconds } from '../units.ts'
 import { OutdatedGuardsError } from './expired-lock.ts'
 import type { StallTimeout } from './timeouts.ts'
 
-/** A shorter wait is only left out of the deadline. `request_percentage` causes many of them, of at most 1 s each. */
+/** A shorter wait is not shown. `request_percentage` causes many of them, of at most 1 s each. */
 const LONG_WAIT_MS = seconds(2)
 
 /** A load names the quota in its own progress line, and stops by itself at Ctrl-C. */
@@ -36,11 +36,12 @@ export const watchQuotaWaits = <World extends ReadWorld & { readonly change?: ob
     if (hasEnded || handled.has(wait)) return
     handled.add(wait)
     void timeout?.exclude(wait.ended)
-    if (wait.duration < LONG_WAIT_MS || wait.request === LOAD_REQUEST) return
-    world.reportProgress({ detail: describeWait(wait) })
-    await raceAbort(wait.ended, interrupt)
-    if (isDeleting && wait.request === 'DeleteTopics')
-      throw new OutdatedGuardsError('kdr has waited for a quota, and checks the cluster again', {
+    const isDeletion = isDeleting && wait.request === 'DeleteTopics'
+    const isShown = wait.duration >= LONG_WAIT_MS && wait.request !== LOAD_REQUEST
+    if (isShown) world.reportProgress({ detail: describeWait(wait) })
+    if (isShown || isDeletion) await raceAbort(wait.ended, interrupt)
+    if (isDeletion)
+      throw new OutdatedGuardsError('kdr has waited for a quota, and must check the cluster again before it deletes', {
         code: 'quota-waited',
       })
   }

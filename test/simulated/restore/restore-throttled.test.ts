@@ -11,10 +11,15 @@ import type { Simulation } from '../simulation.ts'
 /** Longer than the deadline of every step. */
 const WAIT_MS = minutes(45)
 
-const waitForQuota = async ({ clock }: Simulation, request: string, signal: AbortSignal): Promise<void> => {
-  const sleeping = clock.sleep(WAIT_MS, signal)
+const waitForQuota = async (
+  { clock }: Simulation,
+  request: string,
+  signal: AbortSignal,
+  duration = WAIT_MS,
+): Promise<void> => {
+  const sleeping = clock.sleep(duration, signal)
   const ended = sleeping.catch(() => {})
-  await Promise.all([sleeping, reportQuotaWait(signal, { endpoint: 'kafka1:9092', request, duration: WAIT_MS, ended })])
+  await Promise.all([sleeping, reportQuotaWait(signal, { endpoint: 'kafka1:9092', request, duration, ended })])
 }
 
 const openThrottledTarget = async () => {
@@ -59,21 +64,31 @@ it('stops at the first Ctrl-C, without the request that has waited', async () =>
   expect(target.state.topics.has('orders')).toBe(false)
 })
 
-it('passes its guards again before a deletion that has waited', async () => {
+/** Replaces a topic, whose first `waits` deletions wait for a quota. */
+const replaceThrottled = async (duration: number, waits: number) => {
   const [store, cluster] = [createMemoryStore(), await openSourceCluster()]
   const name = await backUpSimulation(cluster, store)
   await cluster.write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: null }], AbortSignal.any([]))
   const { deleteTopics } = cluster.write.restore
   const calls: string[] = []
   cluster.write.restore.deleteTopics = async (topics, signal) => {
-    if (calls.push('asked') === 1) await waitForQuota(cluster, 'DeleteTopics', signal)
+    if (calls.push('asked') <= waits) await waitForQuota(cluster, 'DeleteTopics', signal, duration)
     calls.push('sent')
     return deleteTopics(topics, signal)
   }
   const { deps, events } = composeRestore(cluster, store, { name, topics: ['orders'], existing: 'recreate' })
 
-  await executeRun(deps)
+  return { result: await executeRun(deps), calls, events }
+}
 
+it('ends without a deletion if that has to wait every time', async () => {
+  const { result, calls } = await replaceThrottled(500, Number.POSITIVE_INFINITY)
+  expect(result.why).toContain('quota')
+  expect(calls).not.toContain('sent')
+})
+
+it.each([500, WAIT_MS])('passes its guards again before a deletion that has waited %d ms', async (duration) => {
+  const { calls, events } = await replaceThrottled(duration, 1)
   expect(events.filter(({ type }) => type === 'step.failed')).toEqual([])
   expect(calls).toEqual(['asked', 'asked', 'sent'])
   expect(events.filter((event) => event.type === 'gate.asked' && event.step === 'delete-topics')).toHaveLength(2)

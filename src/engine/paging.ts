@@ -202,11 +202,11 @@ class RunPager {
    */
   #onRunFinished(event: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
     const end = readRunEnd(event)
-    const [outcome, { why }, { incident, cause }] = [nameOutcome(end), event, end.verdict]
+    const [outcome, { why }, { incident }] = [nameOutcome(end), event, end.verdict]
     this.#stopAnswerTimer()
     // Without earlier runs, `over` only means that this run has begun no incident.
     const endsIncident = incident?.over === true && incident.earlierRuns.length > 0
-    const isResolved = outcome === 'recovered' || (endsIncident && cause === 'nothing-to-recover')
+    const isResolved = outcome === 'recovered' || (endsIncident && outcome !== 'unknown')
     const alerts = [...(endsIncident ? this.#earlierAlerts : []), ...(isResolved ? this.#alerts : [])]
     const remarks = compact([
       endsIncident && 'The incident is over',
@@ -229,7 +229,7 @@ class RunPager {
       const text = this.#sentence(`has ended without a verified recovery (${outcome}): ${why}`)
       this.#trigger((level) => this.#alertsOf(level).length > 0, { cause: 'unresolved', text, outcome })
     }
-    if (this.#alerts.length > 0 && this.#context.deps.mode !== 'drill')
+    if (!endsIncident && this.#alerts.length > 0 && this.#context.deps.mode !== 'drill')
       this.#note(
         `the incident stays open: the outcome is ${outcome}, and only a verified recovery of this run` +
           `${incident?.over === false ? ', or the run that ends the incident,' : ''} resolves its alerts`,

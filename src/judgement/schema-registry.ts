@@ -274,11 +274,18 @@ const nameAdvertiser = (now: Survey, { instances }: RegistryView, advertised: re
   return compact((configured.length > 0 ? configured : unmatched).map(({ member }) => member)).join(' or ')
 }
 
+interface LeaderObstacle {
+  readonly because: string
+  readonly advice: string
+  /** False if the other instances may reach an address that kdr cannot reach. */
+  readonly isProven: boolean
+}
+
 /**
  * Finds a setting that leaves the registry without a usable leader, however often its instances restart. Every instance
  * must answer and be in the group: otherwise the missing one may be the leader, or the only one that may lead.
  */
-export const findLeaderObstacle = (now: Survey): { readonly because: string; readonly advice: string } | null => {
+export const findLeaderObstacle = (now: Survey): LeaderObstacle | null => {
   const view = getRegistryView(now)
   if (view === null || !view.leader.known || !view.identities.known) return null
   const [{ instances }, leader, identities] = [view, view.leader.value, view.identities.value]
@@ -292,6 +299,7 @@ export const findLeaderObstacle = (now: Survey): { readonly because: string; rea
     return {
       because: `no instance may lead, because all have ${setting}=false: reads work, writes fail`,
       advice: `set ${setting}=true on one instance, and restart it. If another instance is meant to lead, start that one`,
+      isProven: true,
     }
   }
 
@@ -309,6 +317,7 @@ export const findLeaderObstacle = (now: Survey): { readonly because: string; rea
   return {
     because: `${name} runs and leads, but advertises ${leader.url}, and ${problem}. The other instances send their writes to that address`,
     advice: `set host.name (SCHEMA_REGISTRY_HOST_NAME) of ${name} to a name that the other instances and kdr can reach, and restart it`,
+    isProven: leader.answers.known || now.writeTest?.registry?.isLeaderUnreached === true,
   }
 }
 
@@ -525,9 +534,17 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
     )
 
   const [problem, obstacle] = [findRegistryLeaderProblem(view), findLeaderObstacle(survey)]
+  const drifts = view.instances.flatMap((each) => {
+    const drift = describeDrift(view, each)
+    return drift === null ? [] : [`${each.member ?? each.url} ${drift}`]
+  })
+  const failedWrite = survey.writeTest?.registry?.result === 'failed' && survey.writeTest.registry.detail
+  const faults = compact([...drifts, failedWrite])
+  // A restart heals these faults, although kdr cannot reach the leader.
+  if (obstacle?.isProven === false && faults.length > 0) return ruleMatches(verdict, faults.join('; '), by)
   if (obstacle !== null)
     return {
-      ...(problem.known
+      ...(obstacle.isProven
         ? ruleMatches(verdict, obstacle.because, view.leader.by)
         : ruleUnknown(`whether the schema registry takes writes: ${obstacle.because}`)),
       advice: obstacle.advice,
@@ -557,13 +574,6 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
       }),
     }
 
-  const faults = compact([
-    ...view.instances.map((each) => {
-      const drift = describeDrift(view, each)
-      return drift !== null && `${each.member ?? each.url} ${drift}`
-    }),
-    survey.writeTest?.registry?.result === 'failed' && survey.writeTest.registry.detail,
-  ])
   if (faults.length > 0) return ruleMatches(verdict, faults.join('; '), by)
 
   const hasNoSchemas = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)

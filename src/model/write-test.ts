@@ -9,6 +9,8 @@ export interface WriteOutcome {
 export interface RegistryWriteOutcome extends WriteOutcome {
   /** The node of the instance through which a write has failed, if the platform shows it. */
   readonly node: string | null
+  /** Set if that instance could not pass the write on to the leader. */
+  readonly isLeaderUnreached?: true
 }
 
 /** The result of a write test. A part is null if the test did not include it. */

@@ -4,7 +4,7 @@
 
 import { compact, joinTruncated, pick } from '../../collections.ts'
 import { type ActWorld, perform, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorCode, errorMessage, unlessAborted } from '../../errors.ts'
+import { errorCode, errorMessage, hasCode, unlessAborted } from '../../errors.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { listKnownValues } from '../../model/known.ts'
 import { CANARY_SUBJECT_PREFIX, type RegistryInstance, type RegistryView } from '../../model/schema-registry.ts'
@@ -50,7 +50,12 @@ export const testRegistryWrites = async (
   const judgeError = ({ url, member: node }: TestedInstance, error: unknown): RegistryWriteOutcome =>
     isRefusal(error)
       ? { result: 'not-tested', detail: errorMessage(error), node: null }
-      : { result: 'failed', detail: `${node ?? url} takes no write: ${errorMessage(error)}`, node }
+      : {
+          result: 'failed',
+          detail: `${node ?? url} takes no write: ${errorMessage(error)}`,
+          node,
+          ...(hasCode(error, 'registry-50003') && { isLeaderUnreached: true }),
+        }
 
   const working: TestedInstance[] = []
   let problem: RegistryWriteOutcome | undefined

@@ -284,8 +284,9 @@ const resolveRegistryIncident = async (
   // The run keeps the list of the instances' nodes.
   if (!hasFacts(now, 'members')) return explainUnread(now, 'members')
   const view = found.target
+  const tested = { ...now, ...omitUndefined({ writeTest }) }
   // Lost schemas can be restored without a leader.
-  const obstacle = findRestartObstacle(now, writeTest) ?? (file === null ? refuseLeaderObstacle(now) : null)
+  const obstacle = findRestartObstacle(now, writeTest) ?? (file === null ? refuseLeaderObstacle(tested) : null)
   if (obstacle !== null) return obstacle
   const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
@@ -301,7 +302,6 @@ const resolveRegistryIncident = async (
       hint: advise`${kdrNext('schemas', 'export', 'FILE')}, then run this again with --schemas FILE`,
     }
 
-  const tested = { ...now, ...omitUndefined({ writeTest }) }
   // `finding.holds` is true if the registry fails, false if it works, and null if kdr cannot tell.
   const finding = diagnoseRegistry(tested)
   const missing = listMissingSchemas(view, restorable)
@@ -312,7 +312,10 @@ const resolveRegistryIncident = async (
 
   if (works && !ifNeeded) return refuseWorkingRegistry(tested, { because: finding.because, lostIds }, criteria)
   if (finding.holds === null && missing.length === 0)
-    return { unknown: advise`kdr cannot tell whether the registry fails: ${finding.because}`, hint: adviseDoctor() }
+    return {
+      unknown: advise`kdr cannot tell whether the registry fails: ${finding.because}`,
+      hint: finding.advice ?? adviseDoctor(),
+    }
 
   const otherProblem =
     missing.length > 0

@@ -50,10 +50,10 @@ export const findRestartObstacle = (now: Survey, writeTest: WriteTest | undefine
   return mixUp && { blocked: mixUp.because, hint: mixUp.advice }
 }
 
-/** Returns a refusal if a setting leaves the registry without a usable leader. */
+/** Returns a refusal if a setting is proven to leave the registry without a usable leader. */
 export const refuseLeaderObstacle = (now: Survey) => {
   const obstacle = findLeaderObstacle(now)
-  return obstacle && { blocked: obstacle.because, hint: obstacle.advice }
+  return obstacle?.isProven ? { blocked: obstacle.because, hint: obstacle.advice } : null
 }
 
 /** Builds the step that ends the run before a wait for a leader that cannot come. */

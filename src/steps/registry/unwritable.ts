@@ -12,7 +12,12 @@ import {
   type Step,
 } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { diagnoseRegistry, listLeaderFirst, type RegistryRestartNeed } from '../../judgement/schema-registry.ts'
+import {
+  diagnoseRegistry,
+  findLeaderObstacle,
+  listLeaderFirst,
+  type RegistryRestartNeed,
+} from '../../judgement/schema-registry.ts'
 import { advise, adviseDoctor } from '../../model/advice.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { RegistryInstance } from '../../model/schema-registry.ts'
@@ -35,7 +40,8 @@ export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
       const { holds, because } = diagnoseRegistry(now)
       if ('blocked' in found || holds === true) return { nothing: 'kdr tests writes after the repair' }
       if ('unknown' in found) return found
-      return holds === null
+      // Only a write shows whether the other instances reach a leader that kdr cannot reach.
+      return holds === null && findLeaderObstacle(now) === null
         ? { unknown: advise`kdr cannot tell whether the registry fails: ${because}`, hint: adviseDoctor() }
         : listLeaderFirst(now)
     },

@@ -181,7 +181,7 @@ const MOVE_ALL_NOTE = 'kdr offers to move its files aside, if other brokers have
  * most container images format it before the start. So outside kdr's own machine, this counts as the failure only if
  * the broker has logged that the directory is not formatted.
  */
-const classifyByMetaProperties: FailureRule = (facts) => {
+export const classifyByMissingIdentity: FailureRule = (facts) => {
   if (facts.running) return null
   const tooDeep = toObstacleFailure(findSubfolderObstacle(facts.node))
   const { path, state, partitionFolders } = facts.node.volumes.find((volume) => lacksIdentity(volume.state)) ?? {}
@@ -196,15 +196,11 @@ const classifyByMetaProperties: FailureRule = (facts) => {
 }
 
 /** Reports voters that lack the leader of the quorum. The broker cannot register, whatever else has happened to it. */
-const classifyByVoters: FailureRule = ({ survey, broker, node, running }) => {
+export const classifyByVoters: FailureRule = ({ survey, broker, node, running }) => {
   const mayBeRegistered = running && !isKnownAs(broker.registered, false)
   const missing = mayBeRegistered ? null : findMissingLeader(survey, node)
   return missing?.isProven ? buildFailure('fatal-start-up', 'no', missing.because, missing.cure, missing.by) : null
 }
-
-/** Reports a broker that lacks what ties it to its cluster: the leader among its voters, or its meta.properties. */
-export const classifyByMissingIdentity: FailureRule = (facts) =>
-  classifyByVoters(facts) ?? classifyByMetaProperties(facts)
 
 const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'
 

@@ -6,7 +6,7 @@ import { parseZooKeeperConnect } from '../../model/formats/zookeeper-data.ts'
 import { isKnownAs, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
-import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
+import { getBrokerStatus, hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { getKraftView, getZooKeeperView, listBrokersOnNodes } from '../survey-views.ts'
 
@@ -69,7 +69,8 @@ const adviseOnVoters = (now: Survey, leader: number): string => {
 
 /**
  * Finds out whether the voters of a broker lack the leader of the quorum. The broker then finds no controller, and no
- * restart helps. That is not proven if such a broker serves: a start script may replace the setting that kdr has read.
+ * restart helps. A start script may replace the setting that kdr has read, so that is not proven if such a broker
+ * serves. If no broker serves, only a broker that runs and has had its time to register proves it.
  */
 export const findMissingLeader = (now: Survey, broker: ClusterNode) => {
   const leader = findStaticLeader(now)
@@ -78,10 +79,15 @@ export const findMissingLeader = (now: Survey, broker: ClusterNode) => {
   if (leader === null || !lacksLeader(broker)) return null
   const servesAllTheSame = ({ id }: { readonly id: number }) =>
     lacksLeader(findBrokerNode(now, id)) && isBrokerUp(now, id)
+  const isStarting = broker.id.known && getBrokerStatus(now, broker.id.value).status === 'starting'
+  const runsInVain = isKnownAs(broker.state, 'running') && (broker.hasLostQuorum === true || !isStarting)
   return {
     because: `its setting ${getQuorumSetting(broker)?.text} lacks controller ${leader}, which leads the quorum`,
     cure: adviseOnVoters(now, leader),
-    isProven: now.brokers.known && !now.brokers.value.some(servesAllTheSame),
+    isProven:
+      now.brokers.known &&
+      !now.brokers.value.some(servesAllTheSame) &&
+      (runsInVain || now.brokers.value.some(({ id }) => isBrokerUp(now, id))),
     by: broker.configured?.by ?? 'its settings',
   }
 }

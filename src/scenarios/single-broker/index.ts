@@ -24,6 +24,7 @@ import {
 } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
 import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
+import { adviseOnMissingLeader } from '../../judgement/starts/quorum-address.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
 import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
@@ -69,6 +70,7 @@ export const oneBrokerDownRule: DiagnosisRule = {
       because,
       evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...leaderlessEvidence],
       brokers: [broker],
+      ...adviseOnMissingLeader(facts.survey, [broker], ['single-broker', ...nameDiagnosedBroker(broker)]),
       ...adviseBeforeRestart(facts, ['single-broker', ...nameDiagnosedBroker(broker)]),
     }
 

@@ -184,7 +184,7 @@ const appendUninspectedBrokers = (now: Survey, plan: BrokerStartOrder): BrokerSt
   }
 }
 
-/** Refuses to go on if no broker runs, none is starting by itself, and kdr may start none. */
+/** Refuses to go on if no broker serves, none is starting by itself, and kdr may start none. */
 const refuseIfNoneCanStart = (
   world: ReadWorld,
   now: SurveyWith<'brokers'>,
@@ -198,7 +198,7 @@ const refuseIfNoneCanStart = (
   })
   if (isProjected(now) || brokers.length === 0 || blockers.length < brokers.length) return null
   return {
-    blocked: advise`no broker runs, and none may start: ${joinAdviceTruncated(blockers, 3)}`,
+    blocked: advise`no broker serves, and none may start: ${joinAdviceTruncated(blockers, 3)}`,
     hint: adviseOnMissingBrokers(world, now, brokers),
   }
 }

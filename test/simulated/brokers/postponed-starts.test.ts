@@ -84,7 +84,7 @@ it('keeps the earlier plan if a resume cannot plan at all', async () => {
   const { run: id } = await run(simulation, RECOVER)
   for (const name of ['kafka2', 'kafka3']) breakNode(simulation, name, 'read-only-mount')
   await simulation.clock.sleep(seconds(30))
-  expect((await run(simulation, `runs resume ${id}`)).why).toContain('no broker runs, and none may start')
+  expect((await run(simulation, `runs resume ${id}`)).why).toContain('no broker serves, and none may start')
 
   for (const name of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).mend(name)
   for (const name of ['kafka2', 'kafka3']) getDisasters(simulation).revive(name)

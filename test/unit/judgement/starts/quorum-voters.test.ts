@@ -44,16 +44,12 @@ describe.each([
 
   it.each([
     [[2, 3], 'on brokers 2', 'multi-broker'],
-    [[1, 2, 3], 'on brokers 1', 'multi-broker'],
+    [[2], 'on broker 2', 'single-broker'],
   ])('has the correction before the command in the diagnosis of %j', (ids, where, command) => {
     const survey = ids.reduce((now, id) => setVoters(fail(now, id), '102@b:1', `kafka${id}`), HEALTHY)
     const { because, recovery, instead } = spellCommands(diagnoseCluster(survey))
     expect([because, recovery]).toEqual([expect.stringContaining('lacks controller 101'), null])
     expect(instead).toMatch(new RegExp(`^${where}.*voters=${ALL}.*kdr recover ${command}`))
-  })
-
-  it('has the setting and its correction in the diagnosis if it is the only one', () => {
-    expect(spellCommands(diagnoseCluster(lacking).because)).toMatch(/lacks controller 101.*; set controller.quorum/)
   })
 
   it('does not keep kdr from recovering another broker', () => {
@@ -77,6 +73,24 @@ describe.each([
     ['the quorum is dynamic', changeQuorum(lacking, { voters: asKnown([101, 102, 103].map(toDynamicVoter)) })],
   ])('may be restarted if %s', (_, survey) => {
     expect(classifyFailure(survey, 2).restart).toBe('yes')
+  })
+})
+
+describe('if no broker serves', () => {
+  const failAll = (fail: (survey: Survey, id: number) => Survey): Survey =>
+    [1, 2, 3].reduce((now, id) => setVoters(fail(now, id), '102@b:1', `kafka${id}`), HEALTHY)
+
+  it('names the voters of brokers that run, and restarts none', () => {
+    const survey = failAll(withFencedBroker)
+    const { recovery, instead } = spellCommands(diagnoseCluster(survey))
+    expect([classifyFailure(survey, 2).restart, recovery]).toEqual(['no', null])
+    expect(instead).toMatch(new RegExp(`^on brokers 1.*voters=${ALL}.*kdr recover multi-broker`))
+  })
+
+  it('starts dead brokers, because a start script may replace their voters', () => {
+    const survey = failAll(withDeadBroker)
+    const { recovery } = diagnoseCluster(survey)
+    expect([classifyFailure(survey, 2).restart, recovery?.scenario]).toEqual(['yes', 'multi-broker'])
   })
 })
 

@@ -121,13 +121,16 @@ const formatRestoreToNewTopics = (backup: string, topics: readonly string[] = []
 /** The screen has room for this many restores. */
 const MAX_ADVISED_RESTORES = 3
 
+const KEEP_OLD_DISKS = 'Old disks or an earlier log.dirs may have more than the store, so look there first'
+
 const adviseOnSmallLoss = (loss: SmallLoss): Message => {
   const restores = loss.sources
     .slice(0, MAX_ADVISED_RESTORES)
     .map(({ backup, topics }, at) => formatRestoreToNewTopics(backup, topics, `restored${at === 0 ? '' : at + 1}.`))
   const rest = loss.sources.slice(MAX_ADVISED_RESTORES).map(({ backup }) => backup)
   const earlier = rest.length === 0 ? '' : ` Repeat that with another prefix for ${joinTruncated(rest, 3)}.`
-  return advise`${describeBothSides(loss)}. To keep both, restore into new topics:
+  return advise`${describeBothSides(loss)}. ${KEEP_OLD_DISKS}.
+    To keep both, restore into new topics:
     ${joinAdvice(restores, '. Then: ')}.${earlier} Afterwards, or to give up the lost records:
     ${kdr('assess', '--accept-reset')}`
 }
@@ -142,7 +145,7 @@ const adviseKeepingBoth = ({ logs }: ClusterReset, backup: string): Message => {
     : advise`first restore the ACLs and quotas: ${formatAccessRestore(backup)}. Then, ${eachTopic}`
 }
 
-const ATTACH_OLD_DISKS = 'attach the old disks if they exist, and make a full backup'
+const ATTACH_OLD_DISKS = 'attach the old disks or the earlier log.dirs, if they exist, and make a full backup'
 
 /** Begins with the way that deletes no record. */
 const adviseRestore = (reset: ClusterReset): Message => {

@@ -12,7 +12,7 @@ import { type Diagnosis, findBrokerById, type Survey, type Verdict } from '../mo
 import { type IncidentTime, nameOutcome } from '../model/verdict.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
-import type { Scenario } from '../scenarios/scenario.ts'
+import type { Scenario } from '../scenarios/shared/scenario.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
 import type { LedgerScore } from './ledger.ts'
 

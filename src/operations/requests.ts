@@ -6,7 +6,7 @@ import type { EventSink } from '../engine/events.ts'
 import type { TargetIdentity } from '../model/node.ts'
 import type { PairRunKind } from '../model/pair/pair.ts'
 import type { RunLock, RunStore, TeamLock } from '../ports/run-store.ts'
-import type { RecoveryOptions, Scenario } from '../scenarios/scenario.ts'
+import type { RecoveryOptions, Scenario } from '../scenarios/shared/scenario.ts'
 
 /** What every request may have. */
 export interface RunRequest {

@@ -10,7 +10,7 @@ import type { Survey } from '../model/survey.ts'
 import type { WriteTest } from '../model/write-test.ts'
 import type { RunLock } from '../ports/run-store.ts'
 import type { MetricsReader } from '../ports/services.ts'
-import type { ClusterFindings } from '../scenarios/diagnose.ts'
+import type { ClusterFindings } from '../scenarios/shared/diagnose.ts'
 import type { MemberlessGroupFinder } from '../scenarios/verify/application.ts'
 import {
   DEFAULT_VERIFY_THRESHOLDS,

@@ -2,7 +2,7 @@
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RecordInput, TopicPartition } from '../../src/ports/kafka.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
-import type { RecoveryEnd } from '../../src/scenarios/recovery-loop.ts'
+import type { RecoveryEnd } from '../../src/scenarios/shared/recovery-loop.ts'
 import type { Instant, Millis } from '../../src/units.ts'
 import type { StoredReplica } from './ledger.ts'
 

@@ -16,7 +16,7 @@ import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import { buildLossFinding } from '../../src/model/loss.ts'
 import type { Survey } from '../../src/model/survey.ts'
-import { diagnoseCluster } from '../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../src/scenarios/shared/diagnose.ts'
 import { createSimulation, type Simulation } from '../simulated/simulation.ts'
 
 export interface LampRoom {

@@ -11,11 +11,11 @@ import { toOutline } from '../../src/engine/outline.ts'
 import type { Outline } from '../../src/engine/step.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { GUARDS } from '../../src/model/guards.ts'
-import { ANY_SITE } from '../../src/scenarios/by-hand/site.ts'
-import type { PageTexts } from '../../src/scenarios/by-hand/text.ts'
-import { writePairPage } from '../../src/scenarios/failover-page.ts'
-import { listPairSteps } from '../../src/scenarios/failover-steps.ts'
+import { writePairPage } from '../../src/scenarios/failover/page.ts'
+import { listPairSteps } from '../../src/scenarios/failover/steps.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
+import { ANY_SITE } from '../../src/scenarios/shared/by-hand/site.ts'
+import type { PageTexts } from '../../src/scenarios/shared/by-hand/text.ts'
 
 const code = (text: string): string => `\`${text}\``
 const capitalize = (text: string): string => text.charAt(0).toUpperCase() + text.slice(1)

@@ -10,7 +10,7 @@ import { executeRun } from '../../src/engine/runner.ts'
 import { isHarmlessEffect } from '../../src/engine/step.ts'
 import { readAbandonedRun } from '../../src/scenarios/abandon/read-run.ts'
 import { buildAbandonRunbook } from '../../src/scenarios/abandon/runbook.ts'
-import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../../src/scenarios/scenario.ts'
+import { NO_SCENARIO_SOURCES, type ScenarioSources } from '../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../src/units.ts'
 
 /** A new process of kdr, with the first command of the incident. */

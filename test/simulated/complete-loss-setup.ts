@@ -13,7 +13,7 @@ import {
   NO_SCENARIO_SOURCES,
   type RebuildOptions,
   type RecoveryOptions,
-} from '../../src/scenarios/scenario.ts'
+} from '../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { getDisasters } from './disasters.ts'

@@ -6,7 +6,12 @@ import { groupBy } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../src/scenarios/scenario.ts'
+import {
+  loadRunbook,
+  NO_SCENARIO_SOURCES,
+  type RecoveryOptions,
+  type Scenario,
+} from '../../src/scenarios/shared/scenario.ts'
 import { DATA_REPORT_STEP_ID, type DataRecoveryOptions } from '../../src/steps/data/context.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'

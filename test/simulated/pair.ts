@@ -23,7 +23,7 @@ import {
 import { composePairRun } from '../../src/operations/move/prepare.ts'
 import type { PairWorld, World } from '../../src/operations/world.ts'
 import type { ConnectorReader, ConnectorWriter } from '../../src/ports/services.ts'
-import type { PairRunOptions } from '../../src/scenarios/failover.ts'
+import type { PairRunOptions } from '../../src/scenarios/failover/runbook.ts'
 import { PAIR_ASPECTS } from '../../src/steps/pair/context.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { days, type Millis, seconds } from '../../src/units.ts'

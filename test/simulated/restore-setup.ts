@@ -10,7 +10,7 @@ import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { SavedDeployment } from '../../src/model/rebuild.ts'
 import type { SchemaManifest } from '../../src/model/schema-registry.ts'
-import { buildRestoreRunbook } from '../../src/scenarios/restore-backup.ts'
+import { buildRestoreRunbook } from '../../src/scenarios/restore/runbook.ts'
 import type { MemoryStore } from '../helpers/memory-store.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRun, openSimulation } from './harness.ts'

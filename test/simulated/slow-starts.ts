@@ -1,6 +1,6 @@
 // A cluster in three racks whose brokers need minutes to start. The tests of start groups and the benchmark use it.
 import { executeRun } from '../../src/engine/runner.ts'
-import type { RecoveryOptions } from '../../src/scenarios/scenario.ts'
+import type { RecoveryOptions } from '../../src/scenarios/shared/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { getDisasters } from './disasters.ts'

@@ -2,7 +2,7 @@
 
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { ALL_SCENARIOS } from '../../src/scenarios/index.ts'
-import { loadRunbook, type Scenario } from '../../src/scenarios/scenario.ts'
+import { loadRunbook, type Scenario } from '../../src/scenarios/shared/scenario.ts'
 import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
 import { composeRebuild, openBackedUpCluster } from './complete-loss-setup.ts'

@@ -12,7 +12,7 @@ import type { CommandSelection } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { toBackupName } from '../../operations/backup-names.ts'
 import type { BackupStores } from '../../operations/ports.ts'
-import type { Scenario } from '../../scenarios/scenario.ts'
+import type { Scenario } from '../../scenarios/shared/scenario.ts'
 import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,

@@ -3,7 +3,7 @@
 import type { EventSink } from '../../engine/events.ts'
 import { computeClientImpact } from '../../judgement/diagnosis/impact.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
-import { diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../scenarios/shared/diagnose.ts'
 
 export const watchClientImpact = (show: (text: string) => void) => {
   let first: Survey | null = null

@@ -3,7 +3,7 @@ import { pick } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import type { ScenarioChoices } from '../../operations/requests.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
-import type { Scenario } from '../../scenarios/scenario.ts'
+import type { Scenario } from '../../scenarios/shared/scenario.ts'
 import { RESTORE_FLAG_NAMES } from '../commands/backup/restore/flags.ts'
 import { toFlagName } from '../flags.ts'
 

@@ -5,7 +5,7 @@ import { isPlainObject } from '../../collections.ts'
 import { hasCode, KdrError } from '../../errors.ts'
 import { advise, asNext, kdrWithout } from '../../model/advice.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
-import type { RecoveryOptions } from '../../scenarios/scenario.ts'
+import type { RecoveryOptions } from '../../scenarios/shared/scenario.ts'
 import type { Terminal } from '../terminal.ts'
 import { openLocalFileReader } from '../wiring/world.ts'
 

@@ -14,7 +14,7 @@ import type { Message } from '../../message.ts'
 import { advise, formatKdrCommand, kdr } from '../../model/advice.ts'
 import { isPairRunKind } from '../../model/pair/pair.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
-import type { RecoveryOptions, Scenario } from '../../scenarios/scenario.ts'
+import type { RecoveryOptions, Scenario } from '../../scenarios/shared/scenario.ts'
 import type { ScenarioChoices } from '../requests.ts'
 import type { World } from '../world.ts'
 

@@ -12,7 +12,7 @@ import {
   NO_SCENARIO_SOURCES,
   type RecoveryOptions,
   type ScenarioSources,
-} from '../../scenarios/scenario.ts'
+} from '../../scenarios/shared/scenario.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { openRecoveryStore, openRestoreSources, releaseLeasesOfEndedRun } from '../backups.ts'
 import { compareWithStore } from '../diagnose/evidence.ts'

@@ -8,7 +8,7 @@ import { onCode } from '../../errors.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../report/history.ts'
-import { RESTORE_RUNBOOK_ID } from '../../scenarios/restore-backup.ts'
+import { RESTORE_RUNBOOK_ID } from '../../scenarios/restore/runbook.ts'
 import type { LocalState, World } from '../world.ts'
 
 /**

@@ -2,8 +2,8 @@
 // permission to `look` at the platform, such as Kubernetes.
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { RunSummary } from '../../report/history.ts'
-import { buildRestoreRunbook } from '../../scenarios/restore-backup.ts'
-import { buildRetentionRunbook } from '../../scenarios/restore-retention.ts'
+import { buildRetentionRunbook } from '../../scenarios/restore/retention.ts'
+import { buildRestoreRunbook } from '../../scenarios/restore/runbook.ts'
 import { openArchives, openRestoreSources } from '../backups.ts'
 import type { RestoreRunPlan } from '../requests.ts'
 import { type PreparedRun, type RunScope, recallRun } from '../run.ts'

@@ -11,7 +11,7 @@ import { RETENTION_RUNBOOK_ID } from '../../report/journal-summary.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
 import { parseInstant } from '../../units.ts'
 import { ALL_SCENARIOS } from '../index.ts'
-import { RESTORE_RUNBOOK_ID } from '../restore-backup.ts'
+import { RESTORE_RUNBOOK_ID } from '../restore/runbook.ts'
 
 type Lines = readonly JournalLine[]
 

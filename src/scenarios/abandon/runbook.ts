@@ -13,7 +13,7 @@ import { ABANDON_RUNBOOK_ID } from '../../model/run-id.ts'
 import type { SurveyAspect } from '../../model/survey.ts'
 import type { AbandonedRun } from '../../steps/abandon/close-run.ts'
 import { readAbandonedRestore } from '../../steps/abandon/restore.ts'
-import type { ScenarioSources } from '../scenario.ts'
+import type { ScenarioSources } from '../shared/scenario.ts'
 import { type AbandonTasks, wireAbandon } from './tasks.ts'
 
 const ABANDON = { id: 'abandon', title: 'Give the run up' }

@@ -8,7 +8,7 @@ import { explainKeptChanges, showLeftChanges, type UndoContext } from '../../ste
 import { startStoppedApplications } from '../../steps/abandon/undo-applications.ts'
 import { undoNodeChanges } from '../../steps/abandon/undo-nodes.ts'
 import { undoSettings } from '../../steps/abandon/undo-settings.ts'
-import type { ScenarioSources } from '../scenario.ts'
+import type { ScenarioSources } from '../shared/scenario.ts'
 
 export type AbandonTasks = Partial<
   Record<'checkRun' | 'findTopics' | 'settleTopics' | 'undoChanges' | 'closeRun', Tasks>

@@ -21,7 +21,7 @@ import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectEverythingLost } from '../../survey/projection-disasters.ts'
 import { hours, plural } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { COMPLETE_LOSS_STEPS } from './steps.ts'
 
 const areDisksKnown = ({ volumes }: ClusterNode): boolean =>

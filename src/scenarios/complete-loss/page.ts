@@ -1,9 +1,9 @@
 // Holds the instructions that `kdr show complete-loss` prints for doing each step of steps.ts by hand. A person can
 // build the cluster, but only kdr can read its backups.
 import type { StepIdOf } from '../../engine/outline.ts'
-import { checkQuorum, describeGroups, listBrokers, verifyCluster } from '../by-hand/shared.ts'
-import type { PageSite } from '../by-hand/site.ts'
-import { continueRun, kdrLine, nameStep, type PageTexts } from '../by-hand/text.ts'
+import { checkQuorum, describeGroups, listBrokers, verifyCluster } from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { continueRun, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { COMPLETE_LOSS_STEPS } from './steps.ts'
 
 const step = (id: StepIdOf<typeof COMPLETE_LOSS_STEPS>): string => nameStep(COMPLETE_LOSS_STEPS, id)

@@ -2,7 +2,7 @@
 // of every volume, verifies the backup before it creates anything, and starts the applications only when the cluster
 // has its data again. If every volume has survived, kdr only checks, deploys, waits and verifies.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { CompleteLossTasks } from './tasks.ts'
 
 const CLUSTER = { id: 'infrastructure', title: 'Rebuild the cluster' }

@@ -84,7 +84,7 @@ import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
 import { stopEarlierLoadsFirst } from '../../steps/shards/coordinator.ts'
 import { parseInstant } from '../../units.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 /** The restore options for `kdr show`, which lists the tasks without having chosen a backup. */
 const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] }

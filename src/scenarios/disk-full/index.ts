@@ -14,7 +14,7 @@ import { resolveFailedBroker } from '../../steps/brokers/failed-broker.ts'
 import { projectNode } from '../../survey/projection.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { oneBrokerDownRule } from '../single-broker/index.ts'
 import { DISK_FULL_STEPS } from './steps.ts'
 

@@ -7,9 +7,9 @@ import {
   stopBroker,
   verifyCluster,
   waitForReplicas,
-} from '../by-hand/shared.ts'
-import { mayRunOn, type PageSite } from '../by-hand/site.ts'
-import { kdrLine, nameStep, type PageTexts } from '../by-hand/text.ts'
+} from '../shared/by-hand/shared.ts'
+import { mayRunOn, type PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { DISK_FULL_STEPS } from './steps.ts'
 
 const GROW_CLAIM = `-p '{"spec":{"resources":{"requests":{"storage":"NEW_SIZE"}}}}'`

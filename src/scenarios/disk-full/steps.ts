@@ -1,7 +1,7 @@
 // The numbered steps of the recovery from a full disk. kdr first frees disk space in safe ways. Then it starts and
 // verifies the broker as in single-broker. A serving broker is restarted only if its disk needs that.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { DiskFullTasks } from './tasks.ts'
 
 const ROOM = { id: 'room', title: 'Make room on the disk' }

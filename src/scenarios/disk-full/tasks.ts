@@ -15,8 +15,8 @@ import { repairAndStartBroker } from '../../steps/disks/repair-and-start.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
-import { prepareBrokerRecovery, watchNodes } from '../shared-tasks.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
+import { prepareBrokerRecovery, watchNodes } from '../shared/tasks.ts'
 
 /**
  * Returns a message if the broker's disk is full again, and otherwise null. Other programs may have filled it, or the

@@ -29,7 +29,7 @@ import { countMajority } from '../../model/quorum.ts'
 import { resolveBrokerOutage } from '../../steps/brokers/outage.ts'
 import { projectBrokersLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { MULTI_BROKER_STEPS } from './steps.ts'
 
 /** Describes the outage. A `nodeless` broker still has replicas, but the platform has no node for it any more. */

@@ -2,7 +2,7 @@
 // start in the order that their partitions need. Only replicas of the last known ISR are elected. The exception is a
 // partition whose in-sync replicas have all provably lost their disks, and then the operator must accept the loss.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { MultiBrokerTasks } from './tasks.ts'
 
 const REVIVE = { id: 'revive', title: 'Bring the dead brokers back in place' }

@@ -59,8 +59,8 @@ import {
   reportRemainingOverrides,
 } from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
-import { watchNodes, wireVerification } from '../shared-tasks.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
+import { watchNodes, wireVerification } from '../shared/tasks.ts'
 
 export type MultiBrokerTasks = ReturnType<typeof wireMultiBroker>
 

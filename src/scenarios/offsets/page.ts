@@ -1,6 +1,6 @@
 // Holds the instructions that `kdr show offsets` prints for doing each step of steps.ts by hand.
-import type { PageSite } from '../by-hand/site.ts'
-import { kdrLine, type PageTexts } from '../by-hand/text.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, type PageTexts } from '../shared/by-hand/text.ts'
 import type { OFFSETS_STEPS } from './steps.ts'
 
 const GROUP = ['--group', 'GROUP']

@@ -1,6 +1,6 @@
 // Lists the numbered steps that give a consumer group its offsets back. They do not touch its topics.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { OffsetsTasks } from './tasks.ts'
 
 const OFFSETS = { id: 'offsets', title: 'Set the offsets' }

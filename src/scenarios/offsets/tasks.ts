@@ -2,7 +2,7 @@
 // chooses the offsets, and the others read its result.
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import { chooseOffsets, reportOffsets, setOffsets, verifyOffsets } from '../../steps/data/offsets.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 export type OffsetsTasks = ReturnType<typeof wireOffsets>
 

@@ -10,7 +10,7 @@ import { describeFindings, listDeadCleaners, listUncleanableReplicas } from '../
 import { hasFacts } from '../../model/facts.ts'
 import { projectThrottleLeft } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { PARTITIONS_STEPS } from './steps.ts'
 import { resolveStuckPartitions } from './stuck.ts'
 

@@ -7,9 +7,9 @@ import {
   listBrokers,
   listPartitions,
   verifyCluster,
-} from '../by-hand/shared.ts'
-import type { PageSite } from '../by-hand/site.ts'
-import { kdrLine, type PageTexts } from '../by-hand/text.ts'
+} from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, type PageTexts } from '../shared/by-hand/text.ts'
 import type { PARTITIONS_STEPS } from './steps.ts'
 
 export const writePartitionsPage = (site: PageSite): PageTexts<typeof PARTITIONS_STEPS> => {

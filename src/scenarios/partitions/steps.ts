@@ -1,7 +1,7 @@
 // The numbered steps that repair stuck partitions. kdr ends hanging transactions first, because later repairs change
 // leaders. Then it restarts dead log cleaners, and repairs stuck replicas. No broker is stopped.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { PartitionsTasks } from './tasks.ts'
 
 const REPAIR = { id: 'repair', title: 'Repair the partitions' }

@@ -25,8 +25,8 @@ import { repairStuckReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { decideIncident } from '../../steps/polling.ts'
 import { isProjected, projectPart } from '../../survey/projection.ts'
 import { plural, seconds } from '../../units.ts'
-import type { RecoveryOptions } from '../scenario.ts'
-import { watchNodes, wireVerification } from '../shared-tasks.ts'
+import type { RecoveryOptions } from '../shared/scenario.ts'
+import { watchNodes, wireVerification } from '../shared/tasks.ts'
 import { describeUnclear, resolveStuckPartitions, type StuckPartitions } from './stuck.ts'
 
 const identifyStuckPartitions = (ifNeeded?: boolean) =>

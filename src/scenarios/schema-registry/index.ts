@@ -8,7 +8,7 @@ import { diagnoseRegistry, findProvenDependencyProblem } from '../../judgement/s
 import { resolveRecoverableRegistry } from '../../steps/registry/recoverable.ts'
 import { projectRegistryLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { SCHEMA_REGISTRY_STEPS } from './steps.ts'
 
 /**

@@ -1,8 +1,8 @@
 // Holds the instructions that `kdr show schema-registry` prints for doing each step of steps.ts by hand.
 import { shellQuote } from '../../model/escaping.ts'
-import { listPartitions, readLogs, verifyCluster } from '../by-hand/shared.ts'
-import type { PageSite } from '../by-hand/site.ts'
-import { kdrLine, type PageTexts } from '../by-hand/text.ts'
+import { listPartitions, readLogs, verifyCluster } from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, type PageTexts } from '../shared/by-hand/text.ts'
 import type { SCHEMA_REGISTRY_STEPS } from './steps.ts'
 
 const TEST_SUBJECT_CONFIG = '/config/kdr-test-by-hand'

@@ -1,7 +1,7 @@
 // Lists the numbered steps of the Schema Registry's recovery. kdr checks Kafka first, and restarts the registry only
 // where that helps. It never registers a schema under a new id, because old records refer to the old ids.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { SchemaRegistryTasks } from './tasks.ts'
 
 const RESTORE = { id: 'restore', title: 'Bring the registry back' }

@@ -36,8 +36,8 @@ import {
   waitForRegistry,
 } from '../../steps/registry/restart.ts'
 import { restartUnwritableInstances, testWritesFirst } from '../../steps/registry/unwritable.ts'
-import type { RecoveryOptions } from '../scenario.ts'
-import { watchNodes } from '../shared-tasks.ts'
+import type { RecoveryOptions } from '../shared/scenario.ts'
+import { watchNodes } from '../shared/tasks.ts'
 
 export type SchemaRegistryTasks = ReturnType<typeof wireSchemaRegistry>
 

@@ -10,9 +10,9 @@ import {
   stopBroker,
   verifyCluster,
   waitForReplicas,
-} from '../by-hand/shared.ts'
-import { mayRunOn, type PageSite } from '../by-hand/site.ts'
-import { kdrLine, nameStep, type PageTexts } from '../by-hand/text.ts'
+} from '../shared/by-hand/shared.ts'
+import { mayRunOn, type PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { SINGLE_BROKER_STEPS } from './steps.ts'
 
 export const writeSingleBrokerPage = (site: PageSite): PageTexts<typeof SINGLE_BROKER_STEPS> => {

@@ -2,7 +2,7 @@
 // until the old registration has expired, waits for the replicas to be in sync, and verifies the result with real
 // records.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { SingleBrokerTasks } from './tasks.ts'
 
 const RESTORE = { id: 'restore', title: 'Bring the broker back' }

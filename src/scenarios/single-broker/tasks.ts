@@ -16,8 +16,8 @@ import { repairAndStartBroker, repairFailedLogDirs } from '../../steps/disks/rep
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
 import { compareReplicasAndElect } from '../../steps/partitions/elect-replica.ts'
 import { waitForIsr } from '../../steps/partitions/wait-for-isr.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
-import { prepareBrokerRecovery, watchNodes } from '../shared-tasks.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
+import { prepareBrokerRecovery, watchNodes } from '../shared/tasks.ts'
 
 export type SingleBrokerTasks = ReturnType<typeof wireSingleBroker>
 

@@ -4,7 +4,7 @@
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { projectTopicDeleted } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { TOPIC_STEPS } from './steps.ts'
 
 export const topicScenario: Scenario = {

@@ -1,8 +1,8 @@
 // Holds the instructions that `kdr show topic` prints for each step of steps.ts. Only kdr can read its backups, so the
 // instructions start one run of kdr, and say how to check each of its steps.
-import { describeGroups } from '../by-hand/shared.ts'
-import type { PageSite } from '../by-hand/site.ts'
-import { continueRun, kdrLine, nameStep, type PageTexts } from '../by-hand/text.ts'
+import { describeGroups } from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { continueRun, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
 import { TOPIC_STEPS } from './steps.ts'
 
 export const writeTopicPage = (site: PageSite): PageTexts<typeof TOPIC_STEPS> => {

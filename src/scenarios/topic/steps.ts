@@ -1,7 +1,7 @@
 // Lists the numbered steps that recover one topic. kdr saves the records that the topic has now, and joins them with
 // the old records from a backup into one backup in memory. The remaining steps restore that backup.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { TopicTasks } from './tasks.ts'
 
 const DATA = { id: 'data', title: 'Restore the records' }

@@ -32,7 +32,7 @@ import { createRestoredTopics } from '../../steps/restore/topics.ts'
 import { tryTarget } from '../../steps/restore/trial.ts'
 import { restoreUnknownConfigs } from '../../steps/restore/unknown-configs.ts'
 import { compareRestoredRecords, reportRestore, verifyRestoredTopics } from '../../steps/restore/verify.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
 
 export type TopicTasks = ReturnType<ReturnType<typeof wireTopic>>
 

@@ -8,7 +8,7 @@ import { failCheck, joinTruncated, unknownCheck } from '../../judgement/findings
 import { findOrphanedFolders } from '../../judgement/quorum/forgotten-topics.ts'
 import { getRegistryView, listMemoryOnlySchemas } from '../../judgement/schema-registry.ts'
 import { checkStoredData } from '../../judgement/store-evidence.ts'
-import type { ClusterFindings } from '../diagnose.ts'
+import type { ClusterFindings } from '../shared/diagnose.ts'
 
 export const checkData = ({ survey: now, store }: ClusterFindings): readonly GradedCheck[] => {
   const [orphans, inMemory] = [findOrphanedFolders(now), listMemoryOnlySchemas(getRegistryView(now))]

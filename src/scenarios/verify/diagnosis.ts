@@ -7,7 +7,7 @@ import { DIAGNOSIS_ASPECTS, type Survey } from '../../model/survey.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { seconds } from '../../units.ts'
-import type { ClusterFindings } from '../diagnose.ts'
+import type { ClusterFindings } from '../shared/diagnose.ts'
 
 const hasFailure = (checks: readonly GradedCheck[]): boolean => checks.some(({ result }) => result === 'FAIL')
 

@@ -61,7 +61,7 @@ import { countMajority, isVoterActive, type KraftView } from '../../model/quorum
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
-import type { Scenario } from '../scenario.ts'
+import type { Scenario } from '../shared/scenario.ts'
 import { leaderlessQuorumRule } from './leaderless.ts'
 import { QUORUM_STEPS } from './steps.ts'
 

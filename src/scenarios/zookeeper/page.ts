@@ -6,9 +6,9 @@ import {
   readLogs,
   verifyCluster,
   warnOfPodDeletion,
-} from '../by-hand/shared.ts'
-import type { PageSite } from '../by-hand/site.ts'
-import { kdrLine, type PageTexts } from '../by-hand/text.ts'
+} from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { kdrLine, type PageTexts } from '../shared/by-hand/text.ts'
 import type { QUORUM_STEPS } from './steps.ts'
 
 export const writeQuorumPage = (site: PageSite): PageTexts<typeof QUORUM_STEPS> => {

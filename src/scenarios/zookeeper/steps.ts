@@ -2,7 +2,7 @@
 // running, unless every disk of the quorum is lost and a copy must replace its data. How the quorum is repaired depends
 // on which nodes still have their data: cases.ts has the cases.
 import { defineNumberedSteps } from '../../engine/outline.ts'
-import { LOOK, VERIFY } from '../phases.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 import type { QuorumTasks } from './tasks.ts'
 
 const RESTORE = { id: 'restore', title: 'Bring the quorum back; the brokers stay up' }

@@ -39,8 +39,8 @@ import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { replaceVotersOfLostDisks } from '../../steps/quorum/votes.ts'
 import { warnOfOldDisks } from '../../steps/rebuild/old-disks.ts'
 import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
-import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
-import { watchNodes } from '../shared-tasks.ts'
+import type { RecoveryOptions, ScenarioSources } from '../shared/scenario.ts'
+import { watchNodes } from '../shared/tasks.ts'
 import { repairQuorumByCase } from './cases.ts'
 
 export type QuorumTasks = ReturnType<typeof wireQuorum>

@@ -3,7 +3,7 @@ import { assert, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { known, mapKnown } from '../../../src/model/known.ts'
 import type { Survey } from '../../../src/model/survey.ts'
-import type { RebuildOptions } from '../../../src/scenarios/scenario.ts'
+import type { RebuildOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { APPLICATIONS, composeRebuild, openLostCluster } from '../complete-loss-setup.ts'
 import { onceAt, openLiveLoss } from '../live-clients-setup.ts'
 

@@ -17,7 +17,7 @@ import {
   storeRestoreRecord,
   toRestoreRecord,
 } from '../../../src/report/restore-records.ts'
-import { buildRetentionRunbook } from '../../../src/scenarios/restore-retention.ts'
+import { buildRetentionRunbook } from '../../../src/scenarios/restore/retention.ts'
 import { days, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { findReadinessIssues, makeReadyFacts } from '../../helpers/readiness.ts'

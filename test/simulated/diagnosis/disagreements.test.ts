@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { DIAGNOSIS_ASPECTS } from '../../../src/model/survey.ts'
 import type { BrokerMetadata } from '../../../src/ports/kafka.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'

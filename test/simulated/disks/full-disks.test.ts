@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import type { DiskFillOptions } from '../../../src/adapters/simulated/disks.ts'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
-import { findRunEnd } from '../../../src/scenarios/recovery-loop.ts'
+import { findRunEnd } from '../../../src/scenarios/shared/recovery-loop.ts'
 import { GIB, minutes, seconds } from '../../../src/units.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'

@@ -7,7 +7,7 @@ import { checkClusterHealth, checkNodeHealth } from '../../../src/judgement/heal
 import { checkStoredData, type StoreEvidence } from '../../../src/judgement/store-evidence.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
 import { DEPENDENCY_LAYERS, DIAGNOSIS_ASPECTS, type Diagnosis, type Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { minutes } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeRun } from '../harness.ts'

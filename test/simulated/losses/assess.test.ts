@@ -11,7 +11,7 @@ import {
   findLatestRecoveryRuns,
   listRecordedRecoveries,
   listRestoredTopics,
-} from '../../../src/scenarios/loss-baseline.ts'
+} from '../../../src/scenarios/shared/loss-baseline.ts'
 import { assessLosses } from '../../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../../src/survey/saved-survey.ts'
 import { seconds } from '../../../src/units.ts'

@@ -9,7 +9,7 @@ import { advise, kdr, kdrNext, type Message } from '../../../src/model/advice.ts
 import { type CommandSelection, splitShellWords } from '../../../src/model/kdr-command.ts'
 import { resolveScenario } from '../../../src/operations/recover/options.ts'
 import { readRunSummary } from '../../../src/report/history.ts'
-import { loadRunbook } from '../../../src/scenarios/scenario.ts'
+import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../../src/units.ts'
 import { parseCommand } from '../../helpers/advised-command.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'

@@ -7,7 +7,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { choose, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
-import { loadRunbook } from '../../../src/scenarios/scenario.ts'
+import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
 import {
   createRoom,
   type LampRoom,

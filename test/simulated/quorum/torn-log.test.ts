@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { quorumRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'

@@ -21,7 +21,7 @@ import { computeCoordinatorPartition } from '../../../src/model/contents.ts'
 import type { Known } from '../../../src/model/known.ts'
 import type { RegistryInstance, SchemaKey } from '../../../src/model/schema-registry.ts'
 import type { Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import {
   getRegistryUrl,
   makeRegistryInstance,

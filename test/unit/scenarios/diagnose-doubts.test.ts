@@ -5,7 +5,7 @@ import { checkQuorumVisible, checkTopicsVisible } from '../../../src/cli/command
 import { spellCommands } from '../../../src/model/advice.ts'
 import { type UnknownValue, UnreadPartError, unknown, unknownAfter, unknownBecause } from '../../../src/model/known.ts'
 import type { Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { valueOr } from '../../helpers/facts.ts'
 import {
   asKnown,

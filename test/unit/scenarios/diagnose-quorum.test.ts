@@ -3,7 +3,7 @@
 import { expect, it } from 'vitest'
 import { quorumStopGuards } from '../../../src/judgement/guards/start-stop.ts'
 import type { Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { asKnown, changeQuorum, makeHealthySurvey } from '../../helpers/survey.ts'
 
 const voting = (never: boolean): Survey =>

@@ -2,7 +2,7 @@
 // read.
 import { describe, expect, it } from 'vitest'
 import type { OpenTransaction, Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   changeBroker,

@@ -5,7 +5,7 @@ import { kdr, spellCommands } from '../../../src/model/advice.ts'
 import { unknown, unknownBecause } from '../../../src/model/known.ts'
 import type { Diagnosis, Survey, Verdict } from '../../../src/model/survey.ts'
 import { buildDiagnosisView } from '../../../src/operations/diagnose/view.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   type ClusterKind,

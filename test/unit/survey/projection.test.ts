@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { listNonPreferredLeaders } from '../../../src/judgement/plans/reassignment.ts'
 import type { PartitionRow } from '../../../src/model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import {
   projectBroker,
   projectBrokerBack,

@@ -1,7 +1,7 @@
 // Which node a registry's URL belongs to, however either of them spells the address.
 import { describe, expect, it } from 'vitest'
 import type { ClusterNode } from '../../../src/model/node.ts'
-import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from '../../../src/survey/schema-registry.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { asKnown, makeHealthySurvey, makeNode } from '../../helpers/survey.ts'

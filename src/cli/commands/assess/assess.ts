@@ -34,7 +34,7 @@ import {
   listRecordedRecoveries,
   listRestoredTopics,
   type RecordedRecovery,
-} from '../../../scenarios/loss-baseline.ts'
+} from '../../../scenarios/shared/loss-baseline.ts'
 import { assessCopies } from '../../../steps/checks/assess-copy.ts'
 import { formatBytes, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'

@@ -21,7 +21,7 @@ import {
   noBaselineError,
   readBackupBaseline,
   withStateSaving,
-} from '../../../scenarios/loss-baseline.ts'
+} from '../../../scenarios/shared/loss-baseline.ts'
 import { glanceAtPair } from '../../../survey/mirror/pair-state.ts'
 import { formatUtcTime, type Instant, parseInstant } from '../../../units.ts'
 import type { CommonOptions } from '../../flags.ts'

@@ -31,7 +31,7 @@ import {
   type RecoveryLoopResult,
   type RecoveryRequest,
   recoverUntilHealthy,
-} from '../../../scenarios/recovery-loop.ts'
+} from '../../../scenarios/shared/recovery-loop.ts'
 import { describeWriteTest } from '../../../steps/checks/write-test.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { createJunitReport, formatJunitXml, writeJunit, writeUnfinishedJunit } from '../../output/junit.ts'

@@ -1,7 +1,7 @@
 // The flags and the help of `kdr recover`: the general help, and one for each scenario.
 import { InvalidArgumentError } from 'commander'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
-import type { Scenario, ScenarioFlag } from '../../../scenarios/scenario.ts'
+import type { Scenario, ScenarioFlag } from '../../../scenarios/shared/scenario.ts'
 import { groupFlags } from '../../command-loader.ts'
 import {
   APPROVAL_FLAGS,

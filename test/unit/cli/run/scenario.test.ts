@@ -15,7 +15,7 @@ import {
   buildScenarioOptions,
   resolveScenario,
 } from '../../../../src/operations/recover/options.ts'
-import type { RebuildOptions } from '../../../../src/scenarios/scenario.ts'
+import type { RebuildOptions } from '../../../../src/scenarios/shared/scenario.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../../simulated/restore-setup.ts'
 import { createSimulation } from '../../../simulated/simulation.ts'
 

@@ -6,7 +6,7 @@ import { classifyFailure } from '../../../../src/judgement/brokers/classify-fail
 import { spellCommands } from '../../../../src/model/advice.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { getLastLogSignal } from '../../../../src/steps/brokers/start.ts'
 import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import { findFinalError } from '../../../../src/survey/logged-errors.ts'

@@ -6,7 +6,7 @@ import { strandedClaimsGuard } from '../../../../src/judgement/guards/stranded-c
 import { spellCommands } from '../../../../src/model/advice.ts'
 import { type LogSignal, type ManualRepair, STRANDED_PHASE } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   changeNode,

@@ -6,7 +6,7 @@ import { classifyFailure } from '../../../../src/judgement/brokers/classify-fail
 import { spellCommands } from '../../../../src/model/advice.ts'
 import type { NodeRollout } from '../../../../src/model/node.ts'
 import { buildDiagnosisView } from '../../../../src/operations/diagnose/view.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import { makePod, makeStatefulSet, STARTED_AT } from '../../../helpers/kubernetes-objects.ts'
 import {

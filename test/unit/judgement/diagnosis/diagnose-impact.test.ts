@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { computeClientImpact } from '../../../../src/judgement/diagnosis/impact.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   changeBroker,

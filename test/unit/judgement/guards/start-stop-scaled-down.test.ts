@@ -13,7 +13,7 @@ import {
   type NodeWorkload,
 } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   makeHealthySurvey,

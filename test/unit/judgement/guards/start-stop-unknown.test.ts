@@ -21,7 +21,7 @@ import {
 } from '../../../../src/judgement/guards/start-stop.ts'
 import { GUARDS } from '../../../../src/model/guards.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { deleteBrokerLeftovers } from '../../../../src/steps/disks/delete-leftovers.ts'
 import { noReassignmentGuard } from '../../../../src/steps/partitions/reassign.ts'
 import { applyDeployment } from '../../../../src/steps/rebuild/deploy.ts'

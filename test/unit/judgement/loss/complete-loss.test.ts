@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
 import type { UnusedVolume } from '../../../../src/model/rebuild.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { valueOr } from '../../../helpers/facts.ts'
 import {
   asKnown,

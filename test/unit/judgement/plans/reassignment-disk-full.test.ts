@@ -4,7 +4,7 @@ import { getDiskSpaceStatus } from '../../../../src/judgement/brokers/classify-f
 import { planMovesOffFullDisk } from '../../../../src/judgement/plans/reassignment.ts'
 import { type Known, known, mapKnown, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { projectBrokerDown, projectNode } from '../../../../src/survey/projection.ts'
 import { withFacts } from '../../../helpers/facts.ts'
 import {

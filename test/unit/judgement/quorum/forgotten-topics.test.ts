@@ -4,7 +4,7 @@ import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.t
 import { checkClusterHealth } from '../../../../src/judgement/health.ts'
 import { known } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { valueOr } from '../../../helpers/facts.ts'
 import {
   type ClusterKind,

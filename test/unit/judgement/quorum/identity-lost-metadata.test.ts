@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   type ClusterKind,

@@ -7,7 +7,7 @@ import type { ClusterNode } from '../../../../src/model/node.ts'
 import { countConfiguredVoters } from '../../../../src/model/quorum.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import type { QuorumState } from '../../../../src/ports/kafka.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { buildKraftView } from '../../../../src/survey/kraft.ts'
 import {
   asKnown,

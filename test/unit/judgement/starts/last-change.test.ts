@@ -8,7 +8,7 @@ import { spellCommands } from '../../../../src/model/advice.ts'
 import { unknown } from '../../../../src/model/known.ts'
 import type { ClusterNode } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import { findStartErrors, parseLogSignals } from '../../../../src/survey/log-signals.ts'
 import {
   asKnown,

@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { classifyFailure } from '../../../../src/judgement/brokers/classify-failure.ts'
 import { spellCommands } from '../../../../src/model/advice.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
+import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
 import {
   asKnown,
   changeBroker,

@@ -1,5 +1,5 @@
 // Builds the runbooks that move clients between a primary cluster and its standby: an unplanned failover, a planned
-// one, and the failback. They work on a pair of clusters, so `kdr recover` does not offer them. failover-steps.ts lists
+// one, and the failback. They work on a pair of clusters, so `kdr recover` does not offer them. steps.ts lists
 // their numbered steps, and this file builds the tasks.
 //
 // In this file:
@@ -8,46 +8,46 @@
 // - Messages and the configuration call the write block the fence.
 // - `beforeSwitch` makes a task do nothing after the switch. `asPartOfMove` does the same, and also records on the
 //   clusters that the move has begun.
-import { pick } from '../collections.ts'
-import { arrangeTasks, toOutline } from '../engine/outline.ts'
-import { type Decision, type Guard, isWriteStep, type Runbook, type Step } from '../engine/step.ts'
-import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../judgement/findings.ts'
-import { canDrainGuard, replayReadGuard, seedsReadGuard, strandedSavedGuard } from '../judgement/guards/pair.ts'
-import { getPairRecord } from '../judgement/pair.ts'
-import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../model/pair/pair.ts'
-import type { Survey } from '../model/survey.ts'
-import type { PairSide } from '../ports/pair.ts'
-import { sendCanaryRecords } from '../steps/checks/canary.ts'
-import { compareWithSource } from '../steps/pair/comparison.ts'
-import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } from '../steps/pair/context.ts'
-import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../steps/pair/cut.ts'
-import { findPositions, setGroups } from '../steps/pair/groups.ts'
-import { findLateWrites, judgeLateWrites } from '../steps/pair/late-writes.ts'
-import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../steps/pair/mirror.ts'
-import { acceptFailoverLoss, checkPair, forecastLoss } from '../steps/pair/plan.ts'
-import { leaveOutStranded, replayStranded } from '../steps/pair/replay.ts'
-import { moveSchemas } from '../steps/pair/schemas.ts'
+import { pick } from '../../collections.ts'
+import { arrangeTasks, toOutline } from '../../engine/outline.ts'
+import { type Decision, type Guard, isWriteStep, type Runbook, type Step } from '../../engine/step.ts'
+import { DEFAULT_HEALTH_THRESHOLDS, type HealthThresholds } from '../../judgement/findings.ts'
+import { canDrainGuard, replayReadGuard, seedsReadGuard, strandedSavedGuard } from '../../judgement/guards/pair.ts'
+import { getPairRecord } from '../../judgement/pair.ts'
+import { DEFAULT_PAIR_SETTINGS, type PairRunKind, type PairSettings } from '../../model/pair/pair.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { PairSide } from '../../ports/pair.ts'
+import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { compareWithSource } from '../../steps/pair/comparison.ts'
+import { asPartOfMove, beforeSwitch, onSource, PAIR_ASPECTS, type PairMove } from '../../steps/pair/context.ts'
+import { recordCut, waitForConsumers, waitUntilCaughtUp, waitUntilDrained } from '../../steps/pair/cut.ts'
+import { findPositions, setGroups } from '../../steps/pair/groups.ts'
+import { findLateWrites, judgeLateWrites } from '../../steps/pair/late-writes.ts'
+import { explainNoOutgoingMirror, seedMirror, startMirror, stopMirror } from '../../steps/pair/mirror.ts'
+import { acceptFailoverLoss, checkPair, forecastLoss } from '../../steps/pair/plan.ts'
+import { leaveOutStranded, replayStranded } from '../../steps/pair/replay.ts'
+import { moveSchemas } from '../../steps/pair/schemas.ts'
 import {
   copyRights,
   copyTopicSettings,
   createSourceSettingsReader,
   verifyCopiedRights,
-} from '../steps/pair/settings.ts'
-import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../steps/pair/stranded.ts'
-import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../steps/pair/switch.ts'
-import { verifyStableOffsets } from '../steps/pair/transactions.ts'
-import { createUncopiedTopics, findUncopiedTopics } from '../steps/pair/uncopied-topics.ts'
-import { compareBeforeWriteBlock, unreadCopiedGuard } from '../steps/pair/unread.ts'
+} from '../../steps/pair/settings.ts'
+import { archiveRecords, findStrandedRecords, noNewStrandedGuard } from '../../steps/pair/stranded.ts'
+import { finishMove, reportMove, switchActiveSide, verifyMove, verifyWriteAcls } from '../../steps/pair/switch.ts'
+import { verifyStableOffsets } from '../../steps/pair/transactions.ts'
+import { createUncopiedTopics, findUncopiedTopics } from '../../steps/pair/uncopied-topics.ts'
+import { compareBeforeWriteBlock, unreadCopiedGuard } from '../../steps/pair/unread.ts'
 import {
   acceptUnblockedSource,
   blockSourceWrites,
   blockTargetWrites,
   holdBrokersDown,
-} from '../steps/pair/write-block.ts'
-import { type FoundApplications, startApplications, stopApplications } from '../steps/rebuild/applications.ts'
-import { hours } from '../units.ts'
-import { listPairSteps, type PairTasks } from './failover-steps.ts'
-import { NO_SCENARIO_SOURCES } from './scenario.ts'
+} from '../../steps/pair/write-block.ts'
+import { type FoundApplications, startApplications, stopApplications } from '../../steps/rebuild/applications.ts'
+import { hours } from '../../units.ts'
+import { NO_SCENARIO_SOURCES } from '../shared/scenario.ts'
+import { listPairSteps, type PairTasks } from './steps.ts'
 
 /** The options of a move. They are journalled, so they must contain no secrets. */
 export interface PairRunOptions {

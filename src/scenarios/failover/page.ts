@@ -1,12 +1,12 @@
-// Holds the instructions that `kdr show` prints for a failover or a failback, for each step of failover-steps.ts. A
+// Holds the instructions that `kdr show` prints for a failover or a failback, for each step of steps.ts. A
 // person cannot make these changes by hand, because a later failback needs the offsets that only kdr records. So the
 // instructions start one run of kdr, and say how to check each of its steps.
-import type { StepIdOf } from '../engine/outline.ts'
-import type { PairRunKind } from '../model/pair/pair.ts'
-import { describeGroups, listBrokers, listPartitions, sendTestRecord } from './by-hand/shared.ts'
-import type { PageSite } from './by-hand/site.ts'
-import { continueRun, type KdrLine, kdrLine, nameStep, type PageTexts } from './by-hand/text.ts'
-import { listPairSteps } from './failover-steps.ts'
+import type { StepIdOf } from '../../engine/outline.ts'
+import type { PairRunKind } from '../../model/pair/pair.ts'
+import { describeGroups, listBrokers, listPartitions, sendTestRecord } from '../shared/by-hand/shared.ts'
+import type { PageSite } from '../shared/by-hand/site.ts'
+import { continueRun, type KdrLine, kdrLine, nameStep, type PageTexts } from '../shared/by-hand/text.ts'
+import { listPairSteps } from './steps.ts'
 
 type PairSteps = ReturnType<typeof listPairSteps>
 

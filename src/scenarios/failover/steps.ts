@@ -1,10 +1,10 @@
 // Lists the numbered steps of the three ways to move clients between a primary cluster and its standby: an unplanned
-// failover, a planned failover, and a failback. failover.ts builds their tasks.
+// failover, a planned failover, and a failback. runbook.ts builds their tasks.
 //
 // The clients move from the source cluster to the target. To fence a cluster means to block writes to it.
-import { defineNumberedSteps, type Tasks } from '../engine/outline.ts'
-import type { PairRunKind } from '../model/pair/pair.ts'
-import { LOOK, VERIFY } from './phases.ts'
+import { defineNumberedSteps, type Tasks } from '../../engine/outline.ts'
+import type { PairRunKind } from '../../model/pair/pair.ts'
+import { LOOK, VERIFY } from '../shared/phases.ts'
 
 type TaskName =
   | 'checkPair'

@@ -4,28 +4,28 @@
 // 1. The journals say which runs have recovered the cluster, and which topics they restored.
 // 2. The start of the latest recovery is the cutoff (`computeBaselineCutoff`).
 // 3. The newest usable survey or backup before the cutoff is the baseline (`findLatestBaseline`).
-import type { BackupManifest } from '../backup/format/manifest.ts'
-import { isLegacyArchive } from '../backup/legacy/read-legacy.ts'
-import { scanBackupStore } from '../backup/read/catalog.ts'
-import { loadManifestPair } from '../backup/read/read-archive.ts'
+import type { BackupManifest } from '../../backup/format/manifest.ts'
+import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
+import { scanBackupStore } from '../../backup/read/catalog.ts'
+import { loadManifestPair } from '../../backup/read/read-archive.ts'
 import {
   canBelongToCluster,
   listSavedSurveys,
   manifestToSavedSurvey,
   readSavedSurvey,
-} from '../backup/saved-surveys.ts'
-import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../backup/survey-history.ts'
-import { isPlainObject } from '../collections.ts'
-import { KdrError, onCode } from '../errors.ts'
-import type { PastRecovery } from '../judgement/loss/assess.ts'
-import type { AssessBaseline, RestoredPartitionReport } from '../judgement/loss/partition.ts'
-import { advise, kdr } from '../model/advice.ts'
-import type { SavedSurvey } from '../model/saved-survey.ts'
-import type { BackupStoreReader } from '../ports/backup-store.ts'
-import type { RunSummary } from '../report/history.ts'
-import { hasVerifiedRecovery } from '../report/journal-summary.ts'
-import { findRestoresInEvents } from '../steps/checks/assess-loss.ts'
-import { hours, type Instant, minutes, parseInstant } from '../units.ts'
+} from '../../backup/saved-surveys.ts'
+import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../backup/survey-history.ts'
+import { isPlainObject } from '../../collections.ts'
+import { KdrError, onCode } from '../../errors.ts'
+import type { PastRecovery } from '../../judgement/loss/assess.ts'
+import type { AssessBaseline, RestoredPartitionReport } from '../../judgement/loss/partition.ts'
+import { advise, kdr } from '../../model/advice.ts'
+import type { SavedSurvey } from '../../model/saved-survey.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { RunSummary } from '../../report/history.ts'
+import { hasVerifiedRecovery } from '../../report/journal-summary.ts'
+import { findRestoresInEvents } from '../../steps/checks/assess-loss.ts'
+import { hours, type Instant, minutes, parseInstant } from '../../units.ts'
 
 /** A run that begins within this time after the one before it belongs to the same recovery. */
 const RECOVERY_WINDOW_MS = hours(6)

@@ -1,8 +1,8 @@
 // Holds the commands and texts that several scenarios share in `kdr show`. That command prints a page which tells an
 // operator how to do a recovery by hand, and each scenario has its page in page.ts. The parameter `site` is the cluster
 // that the page is written for, and supplies its names and commands.
-import { compact } from '../../collections.ts'
-import { nameCommand } from '../../model/kdr-command.ts'
+import { compact } from '../../../collections.ts'
+import { nameCommand } from '../../../model/kdr-command.ts'
 import { mayRunOn, type PageSite } from './site.ts'
 import { type KdrLine, kdrLine, type PageAction, type StepText } from './text.ts'
 

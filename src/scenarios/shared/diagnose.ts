@@ -1,16 +1,21 @@
 // Diagnoses a cluster: applies the rules of all scenarios to a survey, and finds the scenario that fits.
 
-import type { ClientReport } from '../judgement/diagnosis/client-findings.ts'
-import { createDiagnoser } from '../judgement/diagnosis/diagnose.ts'
-import type { DiagnosisContext } from '../judgement/diagnosis/rules.ts'
-import { buildDiagnosisTable } from '../judgement/diagnosis/table.ts'
-import { addTrimmedReplicas } from '../judgement/diagnosis/trimmed-replicas.ts'
-import { adviseExportFirst, mayHoldLastSchemas } from '../judgement/schema-registry.ts'
-import { addLostRecords, addStoreFinding, judgeStoreEvidence, type StoreEvidence } from '../judgement/store-evidence.ts'
-import { advise } from '../model/advice.ts'
-import type { ClientView } from '../model/client-view.ts'
-import { type Diagnosis, type Survey, withDiagnosisReason } from '../model/survey.ts'
-import { SCENARIOS } from './index.ts'
+import type { ClientReport } from '../../judgement/diagnosis/client-findings.ts'
+import { createDiagnoser } from '../../judgement/diagnosis/diagnose.ts'
+import type { DiagnosisContext } from '../../judgement/diagnosis/rules.ts'
+import { buildDiagnosisTable } from '../../judgement/diagnosis/table.ts'
+import { addTrimmedReplicas } from '../../judgement/diagnosis/trimmed-replicas.ts'
+import { adviseExportFirst, mayHoldLastSchemas } from '../../judgement/schema-registry.ts'
+import {
+  addLostRecords,
+  addStoreFinding,
+  judgeStoreEvidence,
+  type StoreEvidence,
+} from '../../judgement/store-evidence.ts'
+import { advise } from '../../model/advice.ts'
+import type { ClientView } from '../../model/client-view.ts'
+import { type Diagnosis, type Survey, withDiagnosisReason } from '../../model/survey.ts'
+import { SCENARIOS } from '../index.ts'
 
 const applyRules = createDiagnoser(buildDiagnosisTable(SCENARIOS))
 

@@ -1,13 +1,13 @@
 // Describes the cluster that the instructions of `kdr show` are written for, which is called the site. A site has the
 // names of the nodes, and functions that build commands for its platform. Without a cluster, `kdr show` uses
 // `ANY_SITE`, which has placeholders in capitals for the names, and one command for each platform.
-import { compact } from '../../collections.ts'
-import { shellQuote } from '../../model/escaping.ts'
-import { completeToolArgs, pipeToolInput } from '../../model/kafka-tools.ts'
-import { isKnownAs, valueForDisplay } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
-import { findBrokerNode, type Survey } from '../../model/survey.ts'
-import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
+import { compact } from '../../../collections.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { completeToolArgs, pipeToolInput } from '../../../model/kafka-tools.ts'
+import { isKnownAs, valueForDisplay } from '../../../model/known.ts'
+import type { ClusterNode } from '../../../model/node.ts'
+import { findBrokerNode, type Survey } from '../../../model/survey.ts'
+import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../../ports/platform.ts'
 
 interface PageBroker {
   readonly id: string

@@ -1,17 +1,17 @@
 // Builds the steps of `kdr backup restore NAME retention`. A recovery from a complete loss may leave the retention of
 // some topics suspended, because it would delete old restored records at once. This command gives those topics their
 // original retention back. It loads no records.
-import { RESTORE_RTO_MS } from '../backup/restore/forecast.ts'
-import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
-import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../engine/outline.ts'
-import type { Runbook } from '../engine/step.ts'
-import { RETENTION_RUNBOOK_ID } from '../report/journal-summary.ts'
-import { cacheChainOpener } from '../steps/restore/context.ts'
+import { RESTORE_RTO_MS } from '../../backup/restore/forecast.ts'
+import type { ArchiveSource, RestoreOptions } from '../../backup/restore/options.ts'
+import { arrangeTasks, defineNumberedSteps, type Tasks, toOutline } from '../../engine/outline.ts'
+import type { Runbook } from '../../engine/step.ts'
+import { RETENTION_RUNBOOK_ID } from '../../report/journal-summary.ts'
+import { cacheChainOpener } from '../../steps/restore/context.ts'
 import {
   findSuspendedRetention,
   restoreSuspendedRetention,
   verifyRetention,
-} from '../steps/restore/suspended-retention.ts'
+} from '../../steps/restore/suspended-retention.ts'
 
 const RETENTION = { id: 'retention', title: 'Retention' }
 

@@ -1,25 +1,25 @@
 // Builds the tasks that several recoveries share.
 
-import { compact } from '../collections.ts'
-import type { Tasks } from '../engine/outline.ts'
-import { captureBrokerEvidence } from '../steps/brokers/evidence.ts'
-import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
-import { type RunSubjects, watchForNodeFailures } from '../steps/brokers/second-failure.ts'
-import { checkAffectedGroups } from '../steps/checks/affected-groups.ts'
-import { sendCanaryRecords } from '../steps/checks/canary.ts'
-import { createLossMeter, requireFullBaseline } from '../steps/checks/loss-meter.ts'
-import { withStoredWitnesses } from '../steps/checks/newest-backup.ts'
-import { checkOldRecords } from '../steps/checks/old-records.ts'
+import { compact } from '../../collections.ts'
+import type { Tasks } from '../../engine/outline.ts'
+import { captureBrokerEvidence } from '../../steps/brokers/evidence.ts'
+import type { identifyFailedBroker } from '../../steps/brokers/failed-broker.ts'
+import { type RunSubjects, watchForNodeFailures } from '../../steps/brokers/second-failure.ts'
+import { checkAffectedGroups } from '../../steps/checks/affected-groups.ts'
+import { sendCanaryRecords } from '../../steps/checks/canary.ts'
+import { createLossMeter, requireFullBaseline } from '../../steps/checks/loss-meter.ts'
+import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
+import { checkOldRecords } from '../../steps/checks/old-records.ts'
 import {
   checkStability,
   type RecoveryCriteria,
   recordPriorProblems,
   verifyRecovery,
-} from '../steps/checks/verify-recovery.ts'
-import { electPreferredLeaders } from '../steps/partitions/preferred-leaders.ts'
-import { createReplicaDisks, type ReplicaDisks } from '../steps/partitions/replica-disks.ts'
-import { skipSchemaIdsAfterLoss } from '../steps/registry/cut-topic.ts'
-import type { Millis } from '../units.ts'
+} from '../../steps/checks/verify-recovery.ts'
+import { electPreferredLeaders } from '../../steps/partitions/preferred-leaders.ts'
+import { createReplicaDisks, type ReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { skipSchemaIdsAfterLoss } from '../../steps/registry/cut-topic.ts'
+import type { Millis } from '../../units.ts'
 import type { RecoveryOptions, ScenarioSources } from './scenario.ts'
 
 /**

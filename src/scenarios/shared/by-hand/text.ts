@@ -1,9 +1,9 @@
 // Defines the text that `kdr show` prints for a numbered step, so that an operator can do the step by hand: why it
 // exists, what to type, and how to see that it worked. All texts of one recovery form its page, which is in a page.ts
 // beside its list of steps.
-import type { StepIdOf } from '../../engine/outline.ts'
-import type { Outline } from '../../engine/step.ts'
-import type { KdrCommand } from '../../model/kdr-command.ts'
+import type { StepIdOf } from '../../../engine/outline.ts'
+import type { Outline } from '../../../engine/step.ts'
+import type { KdrCommand } from '../../../model/kdr-command.ts'
 
 /** A command of kdr. The page adds the flags that select the cluster. */
 export interface KdrLine {

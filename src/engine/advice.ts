@@ -148,7 +148,9 @@ const adviseOnFailedStarts = async (context: RunContext, end: JudgedRun): Promis
     return advise`first run ${asNext(command)}. Then, ${cures}`
   // The diagnosis of the brokers names those that are down.
   if (byHand !== null) return isQuorumFirst ? advise`${asNext(byHand)}. Then, ${cures}` : byHand
-  return adviseResume(context, end, cures)
+  const resume = adviseResume(context, end, cures)
+  if (resume === null || failure.forceOffer === null) return resume
+  return advise`${asNext(resume)}. If the repair is impossible, ${failure.forceOffer}`
 }
 
 /** Returns the hint for a run that has ended, or null if there is nothing to advise. */

@@ -109,6 +109,8 @@ type Force = NonNullable<GuardRefusal['force']>
 /** Whether forcing may lose records of partitions that kdr cannot name. */
 const risksAnyPartition = ({ as, partitions }: Force): boolean => as === 'lose-data' && partitions.length === 0
 
+const formatForceFlag = (guard: GuardRefusal['guard']): string => `--force=${getGuardName(guard)}`
+
 const describeForce = (force: Force): string => {
   if (risksAnyPartition(force)) return 'continues and may lose records of any partition'
   return force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
@@ -124,14 +126,22 @@ export const formatRefusalHint = ({
   lacksData,
   instead = lacksData === true ? adviseDoctor() : undefined,
 }: GuardRefusal): Message | null => {
-  const flag = `--force=${getGuardName(guard)}`
+  const flag = formatForceFlag(guard)
   const isAdvised = listTextParts(instead ?? '').some((part) => isCommandPart(part) && part.words.includes(flag))
   const hints = compact([instead, force !== null && !isAdvised && `${flag} ${describeForce(force)}`])
   return hints.length === 0 ? null : joinAdvice(hints, '; ')
 }
 
-export const toRefusalFailure = (refusal: GuardRefusal): StepFailure =>
-  new StepFailure('refused', describeRefusal(refusal), formatRefusalHint(refusal))
+class GuardFailure extends StepFailure {
+  override readonly forceOffer: string | null
+
+  constructor(refusal: GuardRefusal) {
+    super('refused', describeRefusal(refusal), formatRefusalHint(refusal))
+    this.forceOffer = refusal.force && `${formatForceFlag(refusal.guard)} ${describeForce(refusal.force)}`
+  }
+}
+
+export const toRefusalFailure = (refusal: GuardRefusal): StepFailure => new GuardFailure(refusal)
 
 // The following functions build a gate according to the step's risk: the question, the text to type, and the flags that
 // grant it when there is no terminal. A missing terminal never means yes.

@@ -348,6 +348,7 @@ export class RunContext {
     readonly kind: string
     readonly isSecondFailure: boolean
     readonly repair: Message | null
+    readonly forceOffer: string | null
   } | null = null
   /** The questions that this process has asked before changes. */
   readonly gates: AskedGate[] = []

@@ -223,7 +223,8 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
         kind: failure.kind,
         ...(isWriteStep(step) && step.requiredNode !== undefined && { requiredNode: step.requiredNode }),
       })
-      context.failure = { key, kind: failure.kind, isSecondFailure: failure.isSecondFailure, repair: failure.repair }
+      const { kind, isSecondFailure, repair, forceOffer } = failure
+      context.failure = { key, kind, isSecondFailure, repair, forceOffer }
       // A failed check or test shows that the cluster is no longer recovered, so earlier proofs of that no longer
       // count.
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()

@@ -40,6 +40,8 @@ export class StepFailure extends Error {
   readonly exit: ExitName | null
   readonly isSecondFailure: boolean = false
   readonly repair: Message | null = null
+  /** For a guard's refusal that can be forced: the flag, and what it would risk. */
+  readonly forceOffer: string | null = null
 
   constructor(kind: StepFailure['kind'], why: string, hint: Message | null = null, exit: ExitName | null = null) {
     super(why)

@@ -17,6 +17,10 @@ const broken = (faults: readonly Fault[], raw: boolean) => async () => {
   return simulation
 }
 
+/** A restore of the schemas keeps exactly one soft-deleted placeholder, 1,000 above the highest id. */
+const listExpectedVersions = (faults: readonly Fault[]): string[] =>
+  [...SAMPLE_VERSIONS, ...(faults.includes('lose-schemas') ? ['__kdr_reserved_ids 1012 1012 deleted'] : [])].sort()
+
 const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): KillCase => ({
   name,
   broken: broken([fault].flat(), raw),
@@ -27,7 +31,9 @@ const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): K
     ...simulation.world
       .registries()
       .flatMap((versions, at) =>
-        versions.join() === SAMPLE_VERSIONS.join() ? [] : [`registry${at + 1} serves ${versions.join(', ')}`],
+        versions.toSorted().join() === listExpectedVersions([fault].flat()).join()
+          ? []
+          : [`registry${at + 1} serves ${versions.join(', ')}`],
       ),
   ],
 })

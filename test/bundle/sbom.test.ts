@@ -15,6 +15,12 @@ it('lists each bundled or native package once in the SBOM, in its locked version
   expect(purls.filter((purl) => /\/(vitest|esbuild)@/.test(purl))).toEqual([])
 })
 
+it('pins the native packages, so that an installed kdr has the versions that the SBOM lists', () => {
+  const { packages } = readJson('package-lock.json')
+  for (const [name, version] of Object.entries(readJson('package.json').dependencies))
+    expect(version, name).toBe(packages[`node_modules/${name}`].version)
+})
+
 it('ships the permission notice of every MIT or ISC package, and bundles no GPL package', () => {
   const notices = readFileSync(new URL('../../dist/THIRD-PARTY.txt', import.meta.url), 'utf8').split(
     /^(?=\S+ \d\S+ \(.+\)$)/m,

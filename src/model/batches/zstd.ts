@@ -1,5 +1,6 @@
-// The zstd library, for batches and for segments. Node has its own only since 22.15, and some versions read only
-// the first of several frames. The library cannot stop at a size, so call `computeZstdMaxSize` before it decodes.
+// The zstd library, for batches and for segments. kdr does not use Node's own zstd: it exists only since Node 22.15,
+// and that of Node 24.16 drops a second frame and accepts a truncated one, both without an error.
+// The library cannot stop at a size, so call `computeZstdMaxSize` before it decodes.
 import { createRequire } from 'node:module'
 import { KIB } from '../../units.ts'
 

@@ -28,6 +28,8 @@ export interface ClusterReset extends LossCounts {
   readonly name: string
   /** The last backup before the reset, or null if only saved states show it. */
   readonly backup: string | null
+  /** The backups that a recovery had combined with `backup`. They have lost records that it lacks. */
+  readonly otherBackups?: readonly string[]
   /** The earlier id of the cluster, or null if the id has not changed. */
   readonly formerClusterId: string | null
   /** The topics of its users that the cluster had, or those that have shrunk. */
@@ -162,12 +164,19 @@ const adviseRestore = (reset: ClusterReset): Message => {
     ${kdr('backup', 'restore', backup, 'all', '--existing', 'recreate')}`
 }
 
+const adviseOnOtherBackups = ({ otherBackups = [] }: ClusterReset): Message => {
+  const restores = otherBackups.map((backup, at) => formatRestoreToNewTopics(backup, [], `restored${at + 2}.`))
+  return restores.length === 0
+    ? ''
+    : advise`. Some lost records are only in another backup: ${joinAdvice(restores, '. Then: ')}`
+}
+
 const adviseOnReset = (reset: ClusterReset): Message => {
   const accept = kdr('assess', '--accept-reset')
   if (reset.lacks !== undefined)
     return advise`set missing users and broker settings with kafka-configs. To restore ACLs and quotas:
       ${formatAccessRestore(reset.name)}. To do without the rest: ${accept}`
-  return advise`${adviseRestore(reset)}.
+  return advise`${adviseRestore(reset)}${adviseOnOtherBackups(reset)}.
     If the reset was intended${reset.isInPair ? ', or MirrorMaker fills this cluster' : ''}: ${accept}`
 }
 

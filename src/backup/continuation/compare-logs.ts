@@ -68,7 +68,10 @@ interface LogFindings {
   why?: string
   /** The first record that is newer than the backup, if it has a backed-up offset. */
   newer?: { readonly offset: bigint; readonly timestamp: Instant } | undefined
-  evidence?: BatchEvidence
+  /** Set if a record with a future date answers the search by time, and so hides any newer record behind it. */
+  isMasked?: boolean
+  /** It is `skipped` if the fetch was due, and kdr has not made it. */
+  evidence?: BatchEvidence | 'skipped'
   differsAt?: bigint
   /** Set if the last kept record is known to be of `foundEpoch` in the backup too. */
   sharesEpoch?: boolean
@@ -117,9 +120,10 @@ const findNewerRecords = async (
     const answers = await kafka.offsets(query, chunk.map(toPartition), signal)
     for (const [at, { offset, timestamp }] of answers.entries()) {
       const one = chunk[at] as LogFindings
-      if (!offset.known || timestamp === undefined || timestamp > clock.now() + MAX_CLOCK_SKEW_MS) continue
-      if (offset.value >= one.log.logStart && offset.value < (getKeptEnd(one) ?? 0n))
-        one.newer = { offset: offset.value, timestamp: Math.floor(timestamp) }
+      if (!offset.known || timestamp === undefined) continue
+      if (offset.value < one.log.logStart || offset.value >= (getKeptEnd(one) ?? 0n)) continue
+      if (timestamp > clock.now() + MAX_CLOCK_SKEW_MS) one.isMasked = true
+      else one.newer = { offset: offset.value, timestamp: Math.floor(timestamp) }
     }
   }
 }
@@ -162,7 +166,7 @@ const compareRecords = async (
     answered.flatMap((one) => (one.newer === undefined ? [] : toQuery(one, one.newer.offset))),
     ({ one, offset }, found) => {
       const verdict = found && one.newer ? judgeNewerRecord(one.newer, found.segment) : 'unclear'
-      if (verdict === 'stored') one.newer = undefined
+      if (verdict === 'stored') Object.assign(one, { newer: undefined, isMasked: true })
       if (verdict === 'differs') one.differsAt = offset
     },
     signal,
@@ -174,7 +178,11 @@ const compareRecords = async (
   const isSuspect = ({ log, newer, epochEnd }: LogFindings) =>
     search !== undefined && (newer !== undefined || (log.epoch !== null && !epochEnd.known))
   const open = answered.filter(({ differsAt }) => differsAt === undefined)
-  const due = [...open.filter(isSuspect), ...open.filter((one) => !isSuspect(one) && isDue(one.log))]
+  const others = open.filter((one) => !isSuspect(one) && (one.isMasked === true || isDue(one.log)))
+  // The cut logs come before the others, because the size of a cut is unproven without its fetch.
+  const isCut = (one: LogFindings) => getKeptEnd(one) !== one.log.end
+  const due = [...open.filter(isSuspect), ...others.filter(isCut), ...others.filter((one) => !isCut(one))]
+  for (const one of due) one.evidence = 'skipped'
   await visitSegments(
     store,
     limited,
@@ -212,7 +220,8 @@ const judgeLog = (one: LogFindings): LogContinuation => {
   if (kept === null) return { kind: 'unread', part: 'end', why: one.why ?? 'no answer' }
   if (differsAt !== undefined) return { kind: 'differs', kept, at: differsAt }
   if (kept < log.end) {
-    const isProven = isCutInNewEpoch(one) && !mayHaveOwnTail(one) && one.newer === undefined
+    const isUncompared = evidence === 'unanswered' || evidence === 'skipped'
+    const isProven = isCutInNewEpoch(one) && !mayHaveOwnTail(one) && one.newer === undefined && !isUncompared
     return { kind: 'cut', kept, isExact: isProven || kept <= log.logStart, mayRepeatEpochs: !isCutInNewEpoch(one) }
   }
   if (evidence === 'unanswered') return { kind: 'unread', part: 'records', why: 'its leader did not answer' }

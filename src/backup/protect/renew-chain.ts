@@ -140,9 +140,13 @@ export class ChainRenewer {
     const { topics } = await ports.backup.topics(null, signal)
     const stored = { manifest, chain: listChain(last, this.#view.links), due: new Set<string>() }
     const earlier = { backup: last, topics: listBackedUpTopics(manifest, 'answered'), stored }
-    const [lost] = (await measureTruncation(ports, topics, earlier, signal)).truncation.topics
+    const { truncation, unread } = await measureTruncation(ports, topics, earlier, signal)
+    const [lost] = truncation.topics
     if (lost !== undefined)
       throw backupPostponedError(`kdr stays with the old chain: ${lost.name} has just lost records`)
+    // After an incomplete backup, the log may be unreadable for good, and the chain would never be renewed.
+    if (unread.length > 0 && last.status === 'complete')
+      throw backupPostponedError(`kdr stays with the old chain: ${unread[0]}`)
   }
 
   /** Writes the full backup of the new chain. It is discarded if it is worse than `last`, the end of the old chain. */

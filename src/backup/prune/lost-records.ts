@@ -8,7 +8,13 @@ import { parseInstant } from '../../units.ts'
 import { findTruncatedTopics, isNotedAgainst } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
-import { findNotedBackup, isOpenReset, listNotedLosses, type NotedLoss } from '../resets/noted-losses.ts'
+import {
+  isOpenReset,
+  listLossBackups,
+  listNotedLosses,
+  listRestoreSources,
+  type NotedLoss,
+} from '../resets/noted-losses.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { isUserTopic, selectStateBackups } from '../resets/states.ts'
 import type { InventoriedBackup } from './inventory.ts'
@@ -21,13 +27,19 @@ export interface LossHold {
   readonly isOpenReset: boolean
   /** The hold ends if --forget-topic names all these topics. With null, that flag does not end it. */
   readonly topics: readonly { readonly topic: string; readonly id: string | null }[] | null
-  /** The topics that a restore has left for later. The hold ends if --forget-topic has their own names. */
+  /**
+   * The topics that a restore has left for later, or that the loss may have hit too. The hold ends only if
+   * --forget-topic has their own names.
+   */
   readonly deferred?: readonly string[]
 }
 
-const holdLostRecords = (backup: string, topics: LossHold['topics']): LossHold => {
+const holdLostRecords = (backup: string, topics: LossHold['topics'], suspected?: readonly string[]): LossHold => {
   const of = topics === null ? '' : ` of ${joinTruncated(topics.map(({ topic }) => topic))}`
-  return { backup, topics, isOpenReset: false, why: `it has records${of} that the cluster has lost` }
+  const why = `it has records${of} that the cluster has lost`
+  if (suspected === undefined) return { backup, topics, isOpenReset: false, why }
+  const wider = `${why}, and perhaps of ${joinTruncated(suspected)}`
+  return { backup, topics, isOpenReset: false, why: wider, deferred: suspected }
 }
 
 /** Lists the later restores into the same cluster that have used a backup from before this one. */
@@ -101,12 +113,6 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
 const hasBackups = ({ clusterId }: ResetNote, backups: readonly BackupManifest[]): boolean =>
   backups.some(({ cluster_id }) => cluster_id === clusterId)
 
-/** Lists the backups from which the restore of this note has taken its records. */
-const listSources = (note: ResetNote, backups: readonly BackupManifest[]): readonly string[] =>
-  [note, ...(note.otherSources ?? []).map((source) => ({ ...note, source }))].flatMap(
-    (each) => findNotedBackup(backups, each)?.name ?? [],
-  )
-
 /** Lists the holds that these notes call for. `truncated` has, by cluster id, what the backups themselves show. */
 const listHolds = (
   notes: readonly ResetNote[],
@@ -116,10 +122,8 @@ const listHolds = (
   const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | LossHold[] => {
     if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
-    // A loss right after a recovery has taken records of all the backups that it has combined.
-    const load = notes.find(({ kind, at }) => kind === 'loaded' && at === loss.note.lastSeenAt)
-    const names = unique([loss.backup.name, ...(load === undefined ? [] : listSources(load, backups))])
-    if (!isOpenReset(loss)) return names.map((name) => holdLostRecords(name, topics))
+    const names = listLossBackups(loss, notes, backups)
+    if (!isOpenReset(loss)) return names.map((name) => holdLostRecords(name, topics, loss.note.truncation?.suspected))
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
     return names.map((backup) => ({ backup, why, isOpenReset: true, topics: null }))
   })
@@ -155,7 +159,7 @@ export const findLossHolds = async (
   const unsaved = await findUnsavedRestores(store, inventory, notes, signal)
   if (unsaved.size === 0) return holds
   const sources = [...unsaved].flatMap((note) =>
-    (note.restore ?? note.source) && hasBackups(note, backups) ? listSources(note, backups) : [],
+    (note.restore ?? note.source) && hasBackups(note, backups) ? listRestoreSources(note, backups) : [],
   )
   const saved = notes.filter((note) => !unsaved.has(note))
   const isHeld = (name: string, among: readonly LossHold[]) => among.some(({ backup }) => backup === name)

@@ -53,6 +53,20 @@ const selectStillLost = async (search: TruncationSearch, { note, backup }: Noted
   return selectLackingLoads(search, backup, topics, truncation.topics)
 }
 
+/** Each topic costs several requests. */
+const MAX_CHECKED_SUSPECTS = 64
+
+/**
+ * Whether a topic that this loss may have hit is not seen to have its records. A deleted topic does not count, because
+ * the prune keeps its last backup anyway.
+ */
+const hasLackingSuspect = async (search: TruncationSearch, { note, backup }: NotedLoss): Promise<boolean> => {
+  const topics = (note.truncation?.suspected ?? [])
+    .filter((name) => search.table.topic(name) !== undefined)
+    .map((name): ShrunkenTopic => ({ name, id: null, lost: 0, partitions: [], isEmptied: false }))
+  return topics.length > MAX_CHECKED_SUSPECTS || (await selectStillLacking(search, backup, topics)).length > 0
+}
+
 /** Selects the topics that a restore has left short or for later, and that no later one has replaced and filled. */
 const selectStillUnrestored = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
   const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
@@ -68,6 +82,8 @@ export interface Truncation extends NotedLoss {
   readonly isNoted: boolean
   /** The topics that still lack records. With none, the truncation is over. */
   readonly lacking: readonly ShrunkenTopic[]
+  /** Set if `lacking` is empty, but a topic that the loss may have hit too is not seen to have its records. */
+  readonly isInDoubt?: boolean
   /** Set if these records were written during an earlier loss, and have gone with the return of the old disks. */
   readonly isDisplaced?: boolean
 }
@@ -119,7 +135,9 @@ export const findTruncations = async (search: TruncationSearch) => {
   const truncations: Truncation[] = []
   for (const loss of listNotedLosses(notes, backups))
     if (own.includes(loss.note) && (loss.state === 'open' || after === 'restore')) {
-      truncations.push({ ...loss, isNoted: true, lacking: await selectStillLost(search, loss) })
+      const lacking = await selectStillLost(search, loss)
+      const isInDoubt = lacking.length === 0 && (await hasLackingSuspect(search, loss))
+      truncations.push({ ...loss, isNoted: true, lacking, isInDoubt })
     } else if (loss.note.kind === 'restored' && loss.note.clusterId === clusterId && after === 'restore')
       truncations.push({ ...loss, isNoted: true, lacking: await selectStillUnrestored(search, loss) })
 

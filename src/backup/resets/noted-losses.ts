@@ -1,5 +1,6 @@
 // Judges the notes of a store: which losses they report, which of those are resets, and which are over. It needs no
 // cluster, so the prune and the choice of `latest` reach the same result as the diagnosis. All functions are pure.
+import { unique } from '../../collections.ts'
 import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { findArchiveOrStandIn, findMergedInto, linkBackups } from '../read/links.ts'
@@ -64,6 +65,12 @@ export const findNotedBackup = (
   )
 }
 
+/** Lists the backups from which the restore of this note has taken its records. */
+export const listRestoreSources = (note: ResetNote, backups: readonly BackupManifest[]): readonly string[] =>
+  [note, ...(note.otherSources ?? []).map((source) => ({ ...note, source }))].flatMap(
+    (each) => findNotedBackup(backups, each)?.name ?? [],
+  )
+
 /** Lists the topics that the restore of this note has left short, or left for later. */
 export const listLeftTopics = ({ lacking = [], restore }: ResetNote): readonly string[] => [
   ...lacking,
@@ -75,6 +82,16 @@ export interface NotedLoss {
   /** The backup that has the lost records. */
   readonly backup: BackupManifest
   readonly state: Extract<LossState, 'open' | 'explained'>
+}
+
+/** Lists the backups with the lost records, `backup` first. A loss right after a recovery has hit all its sources. */
+export const listLossBackups = (
+  { note, backup }: NotedLoss,
+  notes: readonly ResetNote[],
+  backups: readonly BackupManifest[],
+): readonly string[] => {
+  const load = notes.find(({ kind, at }) => kind === 'loaded' && at === note.lastSeenAt)
+  return unique([backup.name, ...(load === undefined ? [] : listRestoreSources(load, backups))])
 }
 
 /** Lists the losses whose records only a backup has, oldest first. Deleting that backup ends a loss too. */

@@ -35,8 +35,12 @@ export const readHasUserRecords = async (
 export const PARTITIONS_PER_TOPIC = 3
 const PARALLEL_TOPICS = 16
 
-/** Whether these counts cover the loss on its own partitions. A note names only the few that have lost most. */
-export const isLossCounted = ({ name, lost, partitions }: ShrunkenTopic, counted: LostRecords): boolean => {
+/**
+ * Whether these counts cover the loss on its own partitions. A note names only the few that have lost most. No count
+ * covers a log with other records, because its loss may begin at any earlier offset.
+ */
+export const isLossCounted = ({ name, lost, partitions, differs }: ShrunkenTopic, counted: LostRecords): boolean => {
+  if (differs) return false
   const named = partitions.map((partition) => formatPartition({ topic: name, partition }))
   const namesAll = named.length > 0 && named.length < PARTITIONS_PER_TOPIC
   const logs = namesAll ? named : Object.keys(counted).filter((log) => log.slice(0, log.lastIndexOf('-')) === name)

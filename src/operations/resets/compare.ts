@@ -8,7 +8,7 @@ import { type FoundReset, findReset } from '../../backup/resets/find-reset.ts'
 import { findTruncations, type Truncation, type TruncationSearch } from '../../backup/resets/find-truncations.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
-import { isOpenReset } from '../../backup/resets/noted-losses.ts'
+import { isOpenReset, listLossBackups } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
 import { hasBackedUpRecords, isLossCounted } from '../../backup/resets/records.ts'
 import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
@@ -218,14 +218,15 @@ const findRecoveryPeriod = (loss: ResetNote, notes: readonly ResetNote[]) => {
 /** Returns why a truncation needs no report, or null if it needs one. */
 const findClosingReason = async (
   context: ResetContext,
-  { note, state, lacking, isDisplaced }: Truncation,
+  { note, state, lacking, isInDoubt, isDisplaced }: Truncation,
   notes: readonly ResetNote[],
   pair: PairSettings | null,
 ): Promise<ClosingReason | null> => {
   const { world } = context
-  if (lacking.length === 0) return 'restored'
+  if (lacking.length === 0 && !isInDoubt) return 'restored'
   if (state !== 'open') return null
-  if (isDisplaced) return 'explained'
+  // A doubt alone raises no alarm, but the backup stays.
+  if (isInDoubt || isDisplaced) return 'explained'
   const isExplained = (runs: RunStore): boolean => {
     if (hasRestoringRun(runs, context, note, pair, note.at)) return true
     const counted = countLostByPartition(runs, world.name, findRecoveryPeriod(note, notes))
@@ -254,14 +255,17 @@ const countLostRecords = (topics: readonly ShrunkenTopic[], isMinimum: boolean) 
 const toTruncationReset = async (
   context: ResetContext,
   [oldest, ...later]: readonly Truncation[],
+  notes: readonly ResetNote[],
   isInPair: boolean,
 ): Promise<ClusterReset | null> => {
   if (oldest === undefined) return null
   const [{ name }, { lacking }] = [oldest.backup, oldest]
+  const otherBackups = listLossBackups(oldest, notes, context.listing.backups).slice(1)
   return {
     source: `backup ${name}`,
     name,
     backup: name,
+    ...(otherBackups.length > 0 && { otherBackups }),
     formerClusterId: null,
     topics: lacking.map((topic) => topic.name),
     hasTopics: true,
@@ -281,11 +285,16 @@ const isMeasuredAgain = (open: readonly Truncation[], at: number, { name, lost }
   )
 
 /** Sums up the open losses that are no reset, without the topics that were deleted since. */
-const toSmallLoss = async (context: ResetContext, open: readonly Truncation[]): Promise<SmallLoss | null> => {
+const toSmallLoss = async (
+  context: ResetContext,
+  open: readonly Truncation[],
+  notes: readonly ResetNote[],
+): Promise<SmallLoss | null> => {
   const exists = ({ name, id }: ShrunkenTopic) => context.table.topic(name)?.id === id
   const small = open.filter((loss) => !isOpenReset(loss) && loss.lacking.some(exists))
   const losses = small.map((loss) => ({
     backup: loss.backup.name,
+    backups: listLossBackups(loss, notes, context.listing.backups),
     topics: loss.lacking.filter((topic) => exists(topic) && !isMeasuredAgain(open, open.indexOf(loss), topic)),
     suspected: loss.note.truncation?.suspected ?? [],
   }))
@@ -294,8 +303,9 @@ const toSmallLoss = async (context: ResetContext, open: readonly Truncation[]): 
 
   const topics = losses.flatMap((loss) => loss.topics)
   const names = unique(topics.map(({ name }) => name))
+  const parts = [last, ...losses.toReversed()].flatMap((loss) => loss.backups.map((backup) => ({ ...loss, backup })))
   const sources = Array.from(
-    groupBy([last, ...losses.toReversed()], ({ backup }) => backup),
+    groupBy(parts, ({ backup }) => backup),
     ([backup, own]) => ({
       backup,
       topics: unique(own.flatMap((loss) => [...loss.topics.map(({ name }) => name), ...loss.suspected])),
@@ -333,7 +343,7 @@ export const compareTopics = async (context: ResetContext) => {
     all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, notes, pair) })),
   )
   const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
-  const reset = withNewIds ?? (await toTruncationReset(context, open.filter(isOpenReset), pair !== null))
-  const smallLoss = await toSmallLoss(context, open)
+  const reset = withNewIds ?? (await toTruncationReset(context, open.filter(isOpenReset), notes, pair !== null))
+  const smallLoss = await toSmallLoss(context, open, notes)
   return { ...search, hasNewIds: withNewIds !== null, reset, smallLoss, truncations, unread }
 }

@@ -114,6 +114,77 @@ it('keeps the backup with the purged records after their recovery, and after a c
   expect(isStored(backup)).toBe(true)
 })
 
+it.each([
+  ['a small loss', []],
+  ['a reset', ['payments', 'people']],
+])('advises every source of a recovered topic after %s', async (_, deleted) => {
+  const { run, cluster, backUp } = await stage()
+  await cluster.write.restore.deleteTopics(deleted, NO_ABORT)
+  await backUp()
+  await cluster.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 3n }], NO_ABORT)
+  await produce(cluster, ['orders'], 'd')
+  await backUp()
+  await run(0, `recover topic orders --restore-purged ${GRANTS}`)
+  truncate(cluster, ['orders'], 1)
+
+  const { text } = await run(deleted.length === 0 ? 1 : 7, 'diagnose --check')
+  const values = []
+  for (const [, command, prefix] of text.matchAll(/kdr (backup restore \S+ all [^.:]*? (restored\d*\.))/g)) {
+    await run(0, `${command} --allow change`)
+    values.push(...readValues(cluster, `${prefix}orders`))
+  }
+  // Filler records have no value.
+  expect(values.filter((value) => value !== 'null').sort()).toEqual([...'abcd'])
+})
+
+const NO_LEADER = new KdrError('no leader', { code: 'no-leader' })
+
+it('proves no limit for a cut whose last record was not fetched', async () => {
+  const { run, cluster, backUp } = await stage()
+  await backUp()
+  truncate(cluster, ['orders'], 2)
+  const { backup } = cluster.ports
+  const fetchRaw = backup.fetchRaw.bind(backup)
+  vi.spyOn(backup, 'fetchRaw').mockImplementation((at, ...rest) =>
+    at.topic === 'orders' ? Promise.reject(NO_LEADER) : fetchRaw(at, ...rest),
+  )
+  const { text } = await run(1, 'diagnose --check')
+  expect(text).toContain('Lost: at least 1 backed-up record of orders')
+})
+
+it('sees a rollback behind a record with a future date', async () => {
+  const { run, cluster, backUp } = await stage()
+  for (const records of listRecords(cluster, 'orders'))
+    Object.assign(records[1] ?? {}, { timestamp: cluster.ports.clock.now() + days(9) })
+  await backUp()
+  await produce(cluster, ['orders'], 'd')
+  await backUp(' --incremental')
+  await run(0, 'diagnose --check')
+  rollBack(cluster, ['orders'], 3)
+  await produce(cluster, ['orders'], 'x', 'y')
+  expect((await run(1, 'diagnose --check')).text).toContain('Lost: at least 1 backed-up record of orders')
+})
+
+it.each(['forgotten', 'restored'])('keeps the backup of a suspected topic if only the other is %s', async (how) => {
+  const { run, kdr, cluster, backUp, prune, isStored } = await stage()
+  const backup = await backUp()
+  rollBack(cluster, ['orders', 'payments'], 0)
+  await produce(cluster, ['payments'], ...'xyz')
+  // Without a fetch, new records with old timestamps hide the loss.
+  for (const records of listRecords(cluster, 'payments'))
+    for (const record of records) Object.assign(record, { timestamp: 1000 })
+  const denied = new KdrError('TOPIC_AUTHORIZATION_FAILED', { code: 'kafka-topic-authorization-failed' })
+  const fetch = vi.spyOn(cluster.ports.backup, 'fetchRaw').mockRejectedValue(denied)
+  await kdr('assess --save')
+  fetch.mockRestore()
+  if (how === 'restored') await run(0, `recover topic orders --backup ${backup} ${GRANTS}`)
+  await backUp()
+  await prune(' --forget-topic orders')
+  expect(isStored(backup)).toBe(true)
+  await prune(' --forget-topic orders --forget-topic payments --forget-topic people')
+  expect(isStored(backup)).toBe(false)
+})
+
 it('counts a partition that the rollback has taken from its topic', async () => {
   const { run, cluster, backUp } = await stage()
   await cluster.write.restore.createPartitions(new Map([['orders', 2]]), NO_ABORT)

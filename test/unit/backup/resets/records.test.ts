@@ -13,3 +13,9 @@ it.each<[number[], Record<string, number>, boolean]>([
 ])('judges whether 9 lost records of the partitions %j are covered by %j', (partitions, counted, expected) => {
   expect(isLossCounted({ name: 'orders', id: 'id', lost: 9, partitions, isEmptied: false }, counted)).toBe(expected)
 })
+
+it('lets no count cover a log with other records', () => {
+  const loss = { name: 'orders', id: 'id', lost: 1, partitions: [0], isEmptied: false }
+  expect(isLossCounted(loss, { 'orders-0': 9 })).toBe(true)
+  expect(isLossCounted({ ...loss, differs: true }, { 'orders-0': 9 })).toBe(false)
+})

@@ -4,8 +4,11 @@
 // 1. It leads a replicated partition. A broker that has just come back leads none.
 // 2. Leaders that answer have dropped it from their ISRs, and no throttle or reassignment explains that.
 // 3. While kdr watches, it rejoins no ISR, and no record passes through it.
-import { groupBy, unique } from '../collections.ts'
-import { isKnownTrue, isUnknownBecause, known } from '../model/known.ts'
+// 4. It is not catching up. The other brokers cannot see that, so its disk must stand still. If kdr cannot measure the
+//    disk, a single missing ISR proves nothing while the broker is in others.
+import { groupBy, sumBy, unique } from '../collections.ts'
+import { isKnownAs, isKnownTrue, isUnknownBecause, known } from '../model/known.ts'
+import type { ClusterNode } from '../model/node.ts'
 import { formatPartition, type PartitionRow } from '../model/partitions.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
 import type { KafkaReader, OffsetQuery } from '../ports/kafka.ts'
@@ -21,6 +24,7 @@ const QUIET_AFTER_WORK_MS = seconds(30)
 /** A silent broker, and the brokers that answer. */
 interface Suspect {
   readonly id: number
+  readonly member: SurveyedBroker['member']
   readonly witnesses: ReadonlySet<number>
 }
 
@@ -30,6 +34,15 @@ const listReplicatedRows = (rows: Iterable<PartitionRow>, id: number): readonly 
 const listDroppedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspect): readonly PartitionRow[] =>
   rows.filter(({ leader, isr }) => witnesses.has(leader) && !isr.includes(id))
 
+const listFollowedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspect): readonly PartitionRow[] =>
+  rows.filter(({ leader, isr }) => witnesses.has(leader) && isr.includes(id))
+
+const measureFreeBytes = (nodes: readonly ClusterNode[], { member }: Suspect): number | null => {
+  const volumes = nodes.find(({ name }) => isKnownAs(member, name))?.volumes ?? []
+  const sizes = volumes.flatMap(({ usableBytes }) => (usableBytes.known ? [usableBytes.value] : []))
+  return sizes.length > 0 && sizes.length === volumes.length ? sumBy(sizes, (size) => size) : null
+}
+
 /**
  * Reads from the witnesses the offsets that rise only while the suspect works: the log end offsets of its followers,
  * and the high watermarks of the partitions in whose ISR it follows. Throws if none could be read, because that does
@@ -38,15 +51,16 @@ const listDroppedRows = (rows: readonly PartitionRow[], { id, witnesses }: Suspe
 const readWorkOffsets = async (
   kafka: KafkaReader,
   rows: readonly PartitionRow[],
-  { id, witnesses }: Suspect,
+  suspect: Suspect,
   signal: AbortSignal,
 ): Promise<BrokerWatch['offsets']> => {
+  const { id, witnesses } = suspect
   const read = async (query: OffsetQuery, partitions: readonly PartitionRow[]) =>
     (await kafka.offsets(query, partitions, signal)).map((answer) => ({
       key: `${formatPartition(answer)} ${JSON.stringify(query)}`,
       offset: answer.offset,
     }))
-  const followed = rows.filter(({ leader, isr }) => witnesses.has(leader) && isr.includes(id))
+  const followed = listFollowedRows(rows, suspect)
   const ledByFollower = groupBy(
     rows.filter(({ leader }) => leader === id),
     ({ isr }) => isr.find((each) => witnesses.has(each)),
@@ -83,13 +97,14 @@ const omitSlowedRows = async (
 
 /** Watches one suspect, and returns the leaders that have dropped it. The list is empty unless it hangs. */
 const watchSuspect = async (
-  { ports: { kafka }, clock, brokerWatches }: SurveyContext,
-  reassigning: Survey['reassigning'],
+  { ports: { kafka, platform }, clock, brokerWatches }: SurveyContext,
+  { members, reassigning }: Pick<DiscoveryResult, 'members' | 'reassigning'>,
   surveyedRows: readonly PartitionRow[],
   suspect: Suspect,
   signal: AbortSignal,
 ): Promise<readonly number[]> => {
-  const takeSample = async (rows: readonly PartitionRow[]) => ({
+  const takeSample = async (rows: readonly PartitionRow[], freeBytes: number | null) => ({
+    freeBytes,
     dropped: listDroppedRows(rows, suspect).map(formatPartition),
     offsets: await readWorkOffsets(kafka, rows, suspect, signal),
   })
@@ -100,13 +115,18 @@ const watchSuspect = async (
 
   // An earlier survey may have begun the watch. kdr waits only for the first judgement.
   const earlier = brokerWatches?.get(suspect.id)
-  const before = earlier ?? { ...(await takeSample(surveyedRows)), hangsFrom: 0 }
+  const surveyedBytes = members.known ? measureFreeBytes(members.value, suspect) : null
+  const before = earlier ?? { ...(await takeSample(surveyedRows, surveyedBytes)), hangsFrom: 0 }
   if (earlier === undefined) await clock.sleep(LASTING_MS, signal)
   const rows = earlier === undefined ? await readRows() : surveyedRows
+  const measuresAgain = earlier === undefined && surveyedBytes !== null
+  const freeBytes = measuresAgain ? measureFreeBytes(await platform.members(signal), suspect) : surveyedBytes
 
-  const after = await takeSample(rows)
+  const after = await takeSample(rows, freeBytes)
+  const isMeasured = before.freeBytes !== null && freeBytes !== null
   const stillDropped = new Set(after.dropped)
   const hasWorked =
+    (isMeasured && freeBytes !== before.freeBytes) ||
     before.dropped.some((name) => !stillDropped.has(name)) ||
     [...after.offsets].some(([key, offset]) => offset > (before.offsets.get(key) ?? offset))
   const hangsFrom = hasWorked ? clock.monotonic() + QUIET_AFTER_WORK_MS : before.hangsFrom
@@ -114,6 +134,7 @@ const watchSuspect = async (
   if (clock.monotonic() < hangsFrom) return []
 
   const unexplained = await omitSlowedRows(kafka, reassigning, listDroppedRows(rows, suspect), signal)
+  if (!isMeasured && unexplained.length === 1 && listFollowedRows(rows, suspect).length > 0) return []
   return unique(unexplained.map(({ leader }) => leader)).toSorted((a, b) => a - b)
 }
 
@@ -129,7 +150,7 @@ const keepFinding = ({ base }: SurveyContext, broker: SurveyedBroker): SurveyedB
 /** Returns the brokers, with `droppedBy` set on those that the other brokers show to be hung. */
 export const findHungBrokers = async (
   context: SurveyContext,
-  { metadata, reassigning }: Pick<DiscoveryResult, 'metadata' | 'reassigning'>,
+  { metadata, members, reassigning }: Pick<DiscoveryResult, 'metadata' | 'members' | 'reassigning'>,
   brokers: Survey['brokers'],
 ): Promise<Survey['brokers']> => {
   if (!brokers.known || !context.wants('brokers')) return brokers
@@ -141,7 +162,7 @@ export const findHungBrokers = async (
 
   const judge = async (broker: SurveyedBroker): Promise<SurveyedBroker> => {
     if (isSilent(broker) && context.quick) return keepFinding(context, broker)
-    const suspect = { id: broker.id, witnesses }
+    const suspect = { id: broker.id, member: broker.member, witnesses }
     const rows =
       isSilent(broker) && metadata.known ? listReplicatedRows(metadata.value.partitions.rows(), broker.id) : []
     if (!rows.some(({ leader }) => leader === broker.id) || listDroppedRows(rows, suspect).length === 0) {
@@ -153,7 +174,7 @@ export const findHungBrokers = async (
       context,
       LASTING_MS + context.settings.deadline,
       'Metadata, ListOffsets',
-      (signal) => watchSuspect(context, reassigning, rows, suspect, signal),
+      (signal) => watchSuspect(context, { members, reassigning }, rows, suspect, signal),
     )
     noteIfUnread(context, `whether broker ${broker.id} hangs`, droppedBy)
     return droppedBy.known && droppedBy.value.length > 0 ? { ...broker, droppedBy: droppedBy.value } : broker

@@ -6,7 +6,7 @@ import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ClusterNode, NodeExitStatus, NodePrecautions, NodeRole, NodeState, NodeVolume } from '../../model/node.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { IS_STALLED_FUNCTION, STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
+import { IS_STALLED_FUNCTION, STALLED_DISK_REASON, SURVEY_PROBE_SECONDS } from '../log-dir/stalled-disk.ts'
 import {
   type ConfiguredNode,
   type DataFolder,
@@ -47,7 +47,8 @@ import { isMasked, isRetiredZooKeeper, isUnusedUnit } from './unused-units.ts'
  * Prints for each folder its entries (or why they cannot be read), whether it is the root of a file system, its small
  * id files, and its free space. For root, `-w` fails only if the file system is read-only.
  */
-const READ_FOLDERS_SCRIPT = `${IS_STALLED_FUNCTION}i=0; u=$(id -u); stalled=; is_stalled "$@" && stalled=yes
+const READ_FOLDERS_SCRIPT = `${IS_STALLED_FUNCTION}i=0; u=$(id -u); stalled=
+is_stalled ${SURVEY_PROBE_SECONDS} "$@" && stalled=yes
 for d in "$@"; do
   if [ -n "$stalled" ]; then echo '${STALLED_DISK_REASON}' | say "why:$i"; i=$((i + 1)); continue; fi
   if l=$(ls -A "$d" 2>&1); then echo "$l" | say "names:$i"; else echo "$l" | say "why:$i"; i=$((i + 1)); continue; fi

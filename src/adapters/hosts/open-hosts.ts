@@ -16,7 +16,7 @@ import { createShellInstaller, installZkData } from '../log-dir/install-files.ts
 import { installMetadataLog, listMetadataDirByShell, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../log-dir/shell.ts'
-import { isDiskStalled, stalledDiskError } from '../log-dir/stalled-disk.ts'
+import { isDiskStalled, READ_PROBE_SECONDS, stalledDiskError } from '../log-dir/stalled-disk.ts'
 import {
   getMetadataLogDir,
   isLoopbackAddress,
@@ -237,13 +237,14 @@ export const openHosts = ({
     },
     replicas: async (name, signal) => {
       const node = await find(name, signal)
-      if (await isDiskStalled(shell(node.host, signal), listDataPaths(node))) throw stalledDiskError(name)
+      if (await isDiskStalled(shell(node.host, signal), listDataPaths(node), READ_PROBE_SECONDS))
+        throw stalledDiskError(name)
       // `true` says that the disks cannot have come from another machine, so the host's boot time applies to them.
       return readReplicasByShell(shell(node.host, signal), listDataPaths(node), true)
     },
     dataFiles: async (name, paths, signal) => {
       const run = shell((await find(name, signal)).host, signal)
-      if (await isDiskStalled(run, paths)) throw stalledDiskError(name)
+      if (await isDiskStalled(run, paths, READ_PROBE_SECONDS)) throw stalledDiskError(name)
       return readDataFilesByShell(run, paths)
     },
     moveAside: async (ref, entries, signal) => {

@@ -18,7 +18,7 @@ import { deleteLogDirLeftovers, measureDiskUsage } from '../log-dir/disk-usage.t
 import { createLocalInstaller, installZkData } from '../log-dir/install-files.ts'
 import { installMetadataLog, listLocalMetadataDir, readMetadataLog } from '../log-dir/metadata-log.ts'
 import { readLogDirReplicas } from '../log-dir/replicas.ts'
-import { stalledDiskError } from '../log-dir/stalled-disk.ts'
+import { READ_PROBE_SECONDS, stalledDiskError } from '../log-dir/stalled-disk.ts'
 import { sortMetadataDirFirst } from '../nodes/environment.ts'
 import { archiveFoldersByTar, rejectUnsupported, unknownNodeNameError } from '../system/platforms.ts'
 import { startProgram } from '../system/programs.ts'
@@ -86,7 +86,7 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
   /** Returns the node's data directories. Throws `data-unreachable` if a read of them would hang. */
   const listDataDirs = (nodeName: string, signal: AbortSignal) =>
     unlessCancelled(signal, async () => {
-      if (await hasStalledDisk(getNode(nodeName))) throw stalledDiskError(nodeName)
+      if (await hasStalledDisk(getNode(nodeName), READ_PROBE_SECONDS, signal)) throw stalledDiskError(nodeName)
       return listNodeDataDirs(getNode(nodeName))
     })
 

@@ -4,7 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { unknown } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { openLocalShell } from '../log-dir/data-files.ts'
-import { isDiskStalled, STALLED_DISK_REASON } from '../log-dir/stalled-disk.ts'
+import { isDiskStalled, STALLED_DISK_REASON, SURVEY_PROBE_SECONDS } from '../log-dir/stalled-disk.ts'
 import { readProcStatFields } from '../system/actor.ts'
 import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
 import type { ProcessNode } from './state-file.ts'
@@ -17,7 +17,11 @@ const NEVER_ABORTED = new AbortController().signal
  * Whether a data directory of the node gives no answer. Only mounts of their own are tried, because kdr has just read
  * the node's settings from the file system of its home.
  */
-export const hasStalledDisk = async (node: ProcessNode): Promise<boolean> => {
+export const hasStalledDisk = async (
+  node: ProcessNode,
+  waitSeconds = SURVEY_PROBE_SECONDS,
+  signal = NEVER_ABORTED,
+): Promise<boolean> => {
   if (!keepsClusterData(node)) return false
   const [dirs, mounts] = await Promise.all([
     listNodeDataDirs(node),
@@ -25,7 +29,7 @@ export const hasStalledDisk = async (node: ProcessNode): Promise<boolean> => {
   ])
   const otherMounts = parseMountPoints(mounts).filter((point) => point !== '/' && !isInsideFolder(node.file, point))
   const mounted = dirs.filter((dir) => otherMounts.some((point) => isInsideFolder(dir, point)))
-  return isDiskStalled(openLocalShell(NEVER_ABORTED), mounted)
+  return isDiskStalled(openLocalShell(signal), mounted, waitSeconds)
 }
 
 export const buildStalledVolumes = async (node: ProcessNode): Promise<readonly NodeVolume[]> =>

@@ -4,6 +4,8 @@
 // cluster that the broker shares no partition with a starting one for which their order matters.
 import { type Guard, type Step, type StepProgress, waitFor } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
+import { hasQuorum } from '../../judgement/brokers/status.ts'
+import { describeClientAccess } from '../../judgement/diagnosis/impact.ts'
 import { buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { defineBrokerGuard, labelBroker } from '../../judgement/guards/partitions.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
@@ -17,6 +19,7 @@ import { formatDuration, type Instant, minutes } from '../../units.ts'
 import { getNodeState } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import type { FailedBroker } from './failed-broker.ts'
+import { watchQuietStart } from './stalled-disk.ts'
 import { type ArrivalWatch, checkBrokerRejoined, REJOIN_TIMEOUT_MS } from './start.ts'
 
 /** After this many exits with a cause that needs a repair, kdr does not wait for the platform's next attempts. */
@@ -63,17 +66,33 @@ export const watchArrivals = (): BrokerArrivals => {
     return confirm ? `${member} exited again: ${because}` : null
   }
 
+  const quietStarts = new Map<number, ReturnType<typeof watchQuietStart>>()
+
+  /** Explains the start of a silent broker that stands still. Without a quorum, every start does. */
+  const explainStall = (now: Survey, failed: FailedBroker, progress: StepProgress): Message | null => {
+    if (!failed.wasSilent || progress.state === 'done' || !hasQuorum(now)) {
+      quietStarts.delete(failed.broker)
+      return null
+    }
+    const explainIfQuiet = quietStarts.get(failed.broker) ?? watchQuietStart()
+    quietStarts.set(failed.broker, explainIfQuiet)
+    const stall = explainIfQuiet(now, failed, progress)
+    return stall === null ? null : advise`${stall.fatalReason}; ${stall.repair}. ${describeClientAccess(now)}`
+  }
+
   return {
     onStart: (broker) => {
+      quietStarts.delete(broker)
       lastProgress.delete(broker)
       firstCounts.delete(broker)
     },
     check: (now, failed) => {
       const progress = checkBrokerRejoined(now, failed)
       const cause = explainFailedStart(now, failed, progress) ?? explainCrashLoop(now, failed)
-      if (cause === null && !isOverdue(now, failed.broker, progress)) return progress
+      const stall = explainStall(now, failed, progress)
+      if (cause === null && stall === null && !isOverdue(now, failed.broker, progress)) return progress
       failures.set(failed.broker, cause === null ? 'overdue' : 'exited')
-      const why = cause ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
+      const why = cause ?? stall ?? advise`no progress for ${formatDuration(REJOIN_TIMEOUT_MS)}: ${progress.detail}`
       return {
         state: 'done',
         detail: advise`${why}; NOT BACK, the recovery continues without it`,

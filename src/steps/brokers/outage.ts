@@ -241,10 +241,12 @@ export const identifyOutage = ({
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
     }),
     summary: describeOutage,
-    // Journals of older releases do not have the field `unrun`.
-    migrate: (journalled) => ({
-      unrun: [],
-      ...journalled,
-      dead: (journalled['dead'] as readonly object[]).map(migrateFailedBroker),
-    }),
+    migrate: migrateOutage,
   })
+
+/** Adds the fields that the journals of older releases lack. */
+export const migrateOutage = (journalled: Readonly<Record<string, unknown>>) => ({
+  unrun: [],
+  ...journalled,
+  dead: (journalled['dead'] as readonly object[]).map(migrateFailedBroker),
+})

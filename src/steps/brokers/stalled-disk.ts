@@ -39,17 +39,23 @@ const explainQuietStart = (now: Survey, { broker, member }: FailedBroker) => {
       }
 }
 
+/** Watches the start of one broker that was silent. The watch explains a start that stands still, and else returns null. */
+export const watchQuietStart = () => {
+  const measureQuiet = createQuietTimer()
+  return (now: Survey, failed: FailedBroker, progress: StepProgress) => {
+    const node = findNodeByName(now, failed.member)
+    // An error that the log repeats names another cause, and a pod may wait for its image or its volume. Without
+    // the log, kdr cannot see whether the broker is loading its partitions.
+    const mayHang =
+      getNodeState(node) === 'running' && node?.signals.known === true && node.repeatedErrors === undefined
+    const quiet = measureQuiet(now, JSON.stringify([mayHang, node?.uid, node?.logsLoadedAt, progress.activity]))
+    return mayHang && quiet >= BROKER_STARTUP_MS ? explainQuietStart(now, failed) : null
+  }
+}
+
 /** Amends a step that starts the failed broker or waits for it. It changes nothing unless that broker was silent. */
 export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Step => {
-  const measureQuiet = createQuietTimer()
-  const endIfQuiet = (now: Survey, progress: StepProgress): StepProgress => {
-    const node = findNodeByName(now, failed.value().member)
-    // An error that the log repeats names another cause, and a pod may wait for its image or its volume.
-    const mayHang = getNodeState(node) === 'running' && node?.repeatedErrors === undefined
-    const quiet = measureQuiet(now, JSON.stringify([mayHang, node?.uid, node?.logsLoadedAt, progress.activity]))
-    return mayHang && quiet >= BROKER_STARTUP_MS ? { ...progress, ...explainQuietStart(now, failed.value()) } : progress
-  }
-
+  const explainIfQuiet = watchQuietStart()
   return {
     ...step,
     resolve: async (world) => {
@@ -68,7 +74,8 @@ export const endIfDiskStalls = (step: Step, failed: Decision<FailedBroker>): Ste
     done: (now, target) => {
       const own = step.done(now, target)
       if (!failed.value().wasSilent || own.state === 'done') return own
-      const progress = own.fatalReason === undefined ? endIfQuiet(now, own) : own
+      const progress: StepProgress =
+        own.fatalReason === undefined ? { ...own, ...explainIfQuiet(now, failed.value(), own) } : own
       if (progress.fatalReason === undefined) return progress
       return { ...progress, fatalReason: advise`${progress.fatalReason}. ${describeClientAccess(now)}` }
     },

@@ -48,7 +48,7 @@ import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { watchArrivals } from '../brokers/arrivals.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
-import { type BrokerOutage, filterDeadBrokers } from '../brokers/outage.ts'
+import { type BrokerOutage, filterDeadBrokers, migrateOutage } from '../brokers/outage.ts'
 import {
   adviseAfterStarts,
   type BrokerRevival,
@@ -344,6 +344,7 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
       if (!isProjected(now)) recordCutOffBrokers(world, now)
       return resolveDeadBrokers(now)
     },
+    migrate: migrateOutage,
     summary: ({ dead }) =>
       dead.length === 0
         ? 'every broker is back'

@@ -1,4 +1,5 @@
 // A broker that keeps its registration but does not answer: it hangs on a stalled disk, or only kdr cannot reach it.
+import { inspect } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { appendToLeader, reassignSimPartition } from '../../../src/adapters/simulated/controller.ts'
 import { checkBrokersReachable } from '../../../src/cli/commands/doctor/cluster.ts'
@@ -8,8 +9,9 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { getBrokerStatus } from '../../../src/judgement/brokers/status.ts'
 import { spellCommands } from '../../../src/model/advice.ts'
-import { unknown } from '../../../src/model/known.ts'
+import { known, unknown } from '../../../src/model/known.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
+import { identifyDeadBrokers } from '../../../src/steps/quorum/brokers.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
@@ -150,6 +152,32 @@ describe('the stop of a hung broker', () => {
     ])
   })
 
+  it('is followed by a short wait if it cannot start while another broker was dead', async () => {
+    const topics = [{ name: 'orders', partitions: 6, configs: { 'min.insync.replicas': '1' } }]
+    const simulation = await openStalled({ topics })
+    await simulation.faults.inject('kill-broker', { broker: 3 }, NO_ABORT)
+    await simulation.clock.sleep(seconds(15))
+    const began = simulation.clock.monotonic()
+    const events: string[] = []
+    const { outcome } = await run(simulation, 'recover multi-broker', (event) => {
+      events.push(inspect(event, { depth: 6 }))
+    })
+    expect(simulation.clock.monotonic() - began).toBeLessThan(minutes(10))
+    expect(outcome).toBe('stopped')
+    expect(events.join()).toMatch(/no progress for 2 min.*repair the disk of broker 2.*Clients can work/)
+  })
+
+  it('is followed by a longer wait if kdr cannot read the log, which may show a slow start', async () => {
+    const simulation = await openStalled()
+    const { ports, state } = simulation
+    const logs = () => Promise.reject(new Error('permission denied'))
+    state.time.after(minutes(8), () => getDisasters(simulation).stallDisk('kafka2', false))
+    const { deps } = composeRun({ ...simulation, ports: { ...ports, platform: { ...ports.platform, logs } } })
+    const { outcome, why } = await executeRun(deps)
+    expect(outcome, spellCommands(why)).toBe('recovered')
+    await expectHealed(simulation, ['kafka2'])
+  })
+
   it('ends the run at once if the process survives its kill', async () => {
     const simulation = await openStalled()
     const stop = () => Promise.reject(new KdrError('kafka2 still runs after SIGKILL', { code: 'not-stopped' }))
@@ -172,6 +200,13 @@ describe('the stop of a hung broker', () => {
     expect((await executeRun(deps)).outcome).toBe('refused')
     expect(waits.length).toBeGreaterThan(0)
     expect(Math.max(...waits)).toBeLessThan(minutes(1))
+  })
+})
+
+it('takes no dead broker in the journal of an older quorum recovery as silent', () => {
+  expect(identifyDeadBrokers().step.migrate?.({ dead: [{ broker: 2 }], unrun: [4] })).toEqual({
+    dead: [{ broker: 2, wasSilent: false }],
+    unrun: [4],
   })
 })
 
@@ -227,6 +262,19 @@ describe('a silent broker that no other broker shows to hang', () => {
     const offsets: typeof ports.kafka.offsets = async (...args) =>
       (await ports.kafka.offsets(...args)).map((each) => ({ ...each, offset: unknown('no answer', 'ListOffsets') }))
     const survey = await takeSurvey({ ...simulation, ports: { ...ports, kafka: { ...ports.kafka, offsets } } })
+    expect(getBrokerStatus(survey, 2).status).toBe('unknown')
+  })
+
+  it.each(['grows', 'cannot be measured'])('may be catching up on one partition if its disk %s', async (disk) => {
+    const simulation = openHidden()
+    dropFromIsr(simulation)
+    const { ports, clock } = simulation
+    const members: typeof ports.platform.members = async (signal) => {
+      const usableBytes = disk === 'grows' ? known(1e11 - clock.monotonic(), 'df') : unknown<number>('no answer', 'df')
+      const nodes = await ports.platform.members(signal)
+      return nodes.map((node) => ({ ...node, volumes: node.volumes.map((volume) => ({ ...volume, usableBytes })) }))
+    }
+    const survey = await takeSurvey({ ...simulation, ports: { ...ports, platform: { ...ports.platform, members } } })
     expect(getBrokerStatus(survey, 2).status).toBe('unknown')
   })
 

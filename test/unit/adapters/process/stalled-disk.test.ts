@@ -1,8 +1,9 @@
 // A named pipe without a writer stands in for a file on a stalled disk: its read never returns.
 import { execFileSync } from 'node:child_process'
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { closeSync, mkdirSync, mkdtempSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
@@ -16,6 +17,7 @@ describe.runIf(process.platform === 'linux')('a data directory on a mount of its
     writeFileSync(one.node.file, `node.id=7\nlog.dirs=${disk}\n`)
   })
   afterEach(() => {
+    vi.unstubAllEnvs()
     one.remove()
     rmSync(disk, { recursive: true })
   })
@@ -26,7 +28,27 @@ describe.runIf(process.platform === 'linux')('a data directory on a mount of its
     expect(node).toMatchObject({ waiting: { value: null }, volumes: [{ clusterId: { value: 'abc' } }] })
   })
 
+  it('has its replicas listed although a read takes 3 s', async () => {
+    const [file, pipe] = [join(disk, 'meta.properties'), join(disk, 'pipe')]
+    execFileSync('mkfifo', [file])
+    // The read waits until this end of the pipe is closed.
+    const writer = openSync(file, 'r+')
+    const answerLate = async () => {
+      await sleep(3000)
+      renameSync(file, pipe)
+      writeFileSync(file, 'version=1\nnode.id=7\ncluster.id=abc\n')
+      closeSync(writer)
+    }
+    const [listed] = await Promise.allSettled([openProcess(one.stateFile).replicas('kafka1', NO_ABORT), answerLate()])
+    expect(listed).toEqual({ status: 'fulfilled', value: [] })
+  }, 15_000)
+
   it('is unknown if its reads hang, and keeps kdr from reading it', async () => {
+    // This `sleep` knows only whole seconds, and lets them pass at once.
+    const bin = join(dirname(one.stateFile), 'fast-bin')
+    mkdirSync(bin)
+    writeFileSync(join(bin, 'sleep'), '#!/bin/sh\n[ "$1" = 1 ]\n', { mode: 0o755 })
+    vi.stubEnv('PATH', `${bin}:${process.env['PATH']}`)
     execFileSync('mkfifo', [join(disk, 'meta.properties')])
     const platform = openProcess(one.stateFile)
     const [[node]] = await Promise.all([

@@ -55,34 +55,35 @@ const formatName = (command: Command): string =>
   command.parent === null ? command.name() : `${formatName(command.parent)} ${command.name()}`
 const listBelow = ({ commands }: Command): readonly Command[] => commands.flatMap((each) => [each, ...listBelow(each)])
 
-/** A scenario has its own meaning for some flags of `kdr recover`. */
-const formatScenarioFlags = (recover: Command): readonly string[] => {
-  const common = new Set(listFlags(recover).map(toFlagKey))
-  const rows = ALL_SCENARIOS.flatMap(({ id }) => {
-    const variant = findVariant(recover, id)
+/** Returns the flags to which a scenario of `kdr recover` gives its own meaning. */
+const listScenarioFlags = (command: Command): readonly { readonly id: string; readonly flag: Option }[] => {
+  const common = new Set(listFlags(command).map(toFlagKey))
+  return ALL_SCENARIOS.flatMap(({ id }) => {
+    const variant = findVariant(command, id)
     const flags = variant === undefined ? [] : listFlags(variant).filter((flag) => !common.has(toFlagKey(flag)))
-    return flags.map((flag) => [code(id), ...toFlagRow(flag)])
+    return flags.map((flag) => ({ id, flag }))
   })
-  return rows.length === 0 ? [] : [formatTable(['Scenario', 'Flag', 'Meaning in this scenario'], rows)]
 }
 
 const formatCommand = (command: Command, sharedKeys: ReadonlySet<string>): readonly string[] => {
   const name = formatName(command)
   const syntax = help.subcommandTerm(command).replace(command.name(), name).replace(' [options]', '')
   const shared = listFlags(command).filter((flag) => sharedKeys.has(toFlagKey(flag)))
+  const scenarioFlags = listScenarioFlags(command)
+  const scenarioRows = scenarioFlags.map(({ id, flag }) => [code(id), ...toFlagRow(flag)])
   const rows = [
     ...command.registeredArguments.map((argument) => [code(argument.name()), help.argumentDescription(argument)]),
     ...listFlags(command)
-      .filter((flag) => !shared.includes(flag))
+      .filter((flag) => !shared.includes(flag) && !scenarioFlags.some((own) => own.flag.long === flag.long))
       .map(toFlagRow),
   ].filter(([, meaning]) => meaning !== '')
   return [
     `## ${name}`,
-    `\`\`\`text\n${syntax}\n\`\`\``,
+    ...(syntax === name ? [] : [`\`\`\`text\n${syntax}\n\`\`\``]),
     `${escapeMarkdown(capitalize(command.description()))}.`,
     ...(rows.length > 0 ? [formatTable(['Argument or flag', 'Meaning'], rows)] : []),
     ...listFlags(command).filter(hasManyChoices).map(formatChoices),
-    ...formatScenarioFlags(command),
+    ...(scenarioRows.length > 0 ? [formatTable(['Scenario', 'Flag', 'Meaning in this scenario'], scenarioRows)] : []),
     ...(shared.length > 0
       ? [`[Shared flags](#shared-flags): ${shared.map(({ long = '' }) => code(long)).join(', ')}.`]
       : []),
@@ -135,23 +136,31 @@ const describeKey = (node: SchemaNode): string => {
   return `${node.description}${choices}`
 }
 
+/** Two values with the same result have the same keys below them, with the same meanings. */
+const toKeysSignature = (node: SchemaNode): string =>
+  listChildKeys(node)
+    .map(([name, child]) => `${name}: ${describeKey(child)}`)
+    .join()
+
+/** A user's name and password are quicker to read again than to look up, and so is a single key. */
+const isWorthReference = (node: SchemaNode): boolean => {
+  const names = listChildKeys(node).map(([name]) => name)
+  return names.length > 1 && names.join() !== 'username,password'
+}
+
 const formatConfigKeys = (): string => {
   /** The first key that has these keys below it. Later ones refer to it. */
   const firstPathByKeys = new Map<string, string>()
   const listRows = (node: SchemaNode, parent: string, path: string): readonly (readonly string[])[] =>
     listChildKeys(node).flatMap(([key, child]) => {
-      const below = listChildKeys(child).map(([name]) => name)
-      const first = below.length > 2 ? firstPathByKeys.get(below.join()) : undefined
+      const first = isWorthReference(child) ? firstPathByKeys.get(toKeysSignature(child)) : undefined
       if (first !== undefined) return [[code(path + key), `${describeKey(child)} For its keys, see ${code(first)}.`]]
-      firstPathByKeys.set(below.join(), `${parent}.${path}${key}`)
+      firstPathByKeys.set(toKeysSignature(child), `${parent}.${path}${key}`)
       return [[code(path + key), describeKey(child)], ...listRows(child, parent, `${path}${key}.`)]
     })
 
   const sections = listChildKeys(buildConfigJsonSchema())
-  for (const [key, node] of sections) {
-    const below = listChildKeys(node).map(([name]) => name)
-    firstPathByKeys.set(below.join(), key)
-  }
+  for (const [key, node] of sections) firstPathByKeys.set(toKeysSignature(node), key)
   return sections
     .flatMap(([key, node]) => {
       const rows = listRows(node, key, '')

@@ -5,15 +5,11 @@ import { formatAssessment } from '../../src/cli/commands/assess/output.ts'
 import { formatBackupList, toBackupListRow } from '../../src/cli/commands/backup/output.ts'
 import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
 import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
-import type { RunResultReport } from '../../src/cli/output/renderers.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
-import { createPairReporter } from '../../src/cli/run/pair-report.ts'
-import { createRestoreReporter } from '../../src/cli/run/restore-report.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import type { ExitName } from '../../src/errors.ts'
 import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import type { Fault } from '../../src/ports/faults.ts'
@@ -28,7 +24,7 @@ import { asKnown, SURVEY_TIME } from '../helpers/survey.ts'
 import { openBackedUpCluster } from '../simulated/complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../simulated/harness.ts'
 import { SimPair } from '../simulated/pair.ts'
-import { backUpSimulation, composeRestore, openSourceCluster } from '../simulated/restore-setup.ts'
+import { backUpSimulation, openSourceCluster } from '../simulated/restore-setup.ts'
 import type { Simulation } from '../simulated/simulation.ts'
 
 const COLUMNS = 100
@@ -36,16 +32,11 @@ const OMITTED = '…'
 const style = await loadTextStyle({ colour: false, unicode: true })
 const layout = { terminal: { columns: COLUMNS, rows: 40, unicode: true }, style }
 
-interface RunExample {
-  /** The text around the example relies on it. */
-  readonly exit: ExitName
-  /** What to show before the end: the first plan, or the questions about a loss. */
-  readonly shows?: 'plan' | 'loss'
-  readonly report?: Pick<RunResultReport, 'sink' | 'lines'>
-}
-
-/** Runs with an operator who agrees to everything. */
-const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }: RunExample) => {
+/**
+ * Runs with an operator who agrees to everything. `shows` is what comes before the ending: the first plan, or the
+ * questions about a loss.
+ */
+const showRun = async <Options>(deps: RunDeps<Options>, shows: 'plan' | 'loss') => {
   const lines: string[] = []
   const events: RunEvent[] = []
   const approver: Approver = {
@@ -60,17 +51,16 @@ const showRun = async <Options>(deps: RunDeps<Options>, { exit, shows, report }:
   }
   const record = (event: RunEvent): void => {
     deps.events(event)
-    report?.sink(event)
     events.push(event)
   }
   const result = await executeRun({ ...deps, mode: 'interactive', approver, events: record })
-  if (result.exit !== exit) throw new Error(`the example ends with ${result.exit}, not ${exit}: ${result.why}`)
+  if (result.exit !== 'ok') throw new Error(`the example ends with ${result.exit}: ${result.why}`)
   const ending = formatRunEnding(
     events.findLast((event) => event.type === 'run.finished')!,
     events.find((event) => event.type === 'run.started')!,
     { columns: COLUMNS },
   )
-  const all = [...lines, OMITTED, ...(report?.lines() ?? []), '', ...ending]
+  const all = [...lines, OMITTED, ...ending]
   return all.filter((line, at) => line !== '' || all[at - 1] !== OMITTED)
 }
 
@@ -86,11 +76,11 @@ const composeRecovery = async (id: string, simulation: Simulation, given: Parame
 /** By the name after `example=` in a page. */
 export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>> = {
   'single-broker': async () =>
-    showRun(await composeRecovery('single-broker', await breakCluster('kill-broker')), { exit: 'ok', shows: 'plan' }),
+    showRun(await composeRecovery('single-broker', await breakCluster('kill-broker')), 'plan'),
 
   failover: async () => {
     const pair = await (await new SimPair().warmUp()).losePrimary()
-    return showRun(pair.compose('failover').deps, { exit: 'ok', shows: 'loss', report: createPairReporter(COLUMNS) })
+    return showRun(pair.compose('failover').deps, 'loss')
   },
 
   'backup-list': async () => {
@@ -102,21 +92,6 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
       backups.map((backup) => toBackupListRow(backup)),
       simulation.clock.now() + minutes(2),
       COLUMNS,
-    )
-  },
-
-  'incomplete-restore': async () => {
-    const { simulation, store, name } = await openBackedUpCluster()
-    const target = openSimulation({
-      seed: 2,
-      begins: simulation.clock.now(),
-      topics: [{ name: '__consumer_offsets', partitions: 1 }],
-      groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
-    })
-    const { deps } = composeRestore(target, store, { name, topics: ['orders'] })
-    return showRun(
-      { ...deps, force: ['CLIENTS'] },
-      { exit: 'backupIncomplete', report: createRestoreReporter(deps.options, COLUMNS) },
     )
   },
 

@@ -7,7 +7,7 @@
 //    the wait is withheld: it is shown, but not carried out.
 // 3. Continue with the projected survey, which the step expects after its success.
 // 4. After a refusal, remember the first problem and go on, so that the operator sees the rest too.
-import { omitUndefined } from '../collections.ts'
+import { omitUndefined, pick } from '../collections.ts'
 import { EXIT_CODES } from '../errors.ts'
 import { advise, kdr, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { DIAGNOSIS_ASPECTS, nameScenario, type Survey } from '../model/survey.ts'
@@ -22,6 +22,7 @@ import type { JournalEntry, RunEvent, TransientEntry, Unspelt } from './events.t
 import type { ChangePlan, PlannedChange, RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
+import { findOtherRecovery, type OtherRecovery } from './other-recovery.ts'
 import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
 import { withStepNumber } from './outline.ts'
 import { requireAnsweredSteps, withOwnSteps } from './own-steps/placement.ts'
@@ -45,9 +46,8 @@ export interface RehearsalState {
   halt: RunHalt | null
   /** Whether the problem was missing information. */
   lacksData: boolean
+  /** The plan. kdr asks for the approvals of these changes, and of no others. */
   readonly changes: PlannedChange[]
-  /** The changes that lie in a branch which the run would not take. */
-  readonly unlikely: PlannedChange[]
   /** True if the rest is not shown, because a step whose result later steps need has refused before any change. */
   isOver: boolean
   /** The reason why changes may be missing from here on, or null if the list is complete. */
@@ -115,7 +115,6 @@ export const rehearse = async <Options>(
     halt: null,
     lacksData: false,
     changes: [],
-    unlikely: [],
     isOver: false,
     endsAt: null,
     savedFiles,
@@ -138,15 +137,18 @@ export const rehearse = async <Options>(
     }),
   )
 
+  const other = deps.assumesFailure ? await findOtherRecovery(deps) : null
+  if (other !== null) show({ type: 'note', text: other.note })
+
   const parts = withOwnSteps(deps.scenario.steps(deps.options as never), deps.ownSteps)
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
 
   const { lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal)
+  const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal, other)
   const absentFailure = await findAbsentFailure(rehearsal)
   let hint = rehearsalHint
   if (absentFailure !== null) hint = kdr('recover', absentFailure, '--dry-run', '--assume-failure')
-  // With --assume-failure, do not ask the diagnosis for advice: it would advise recovering nodes that are healthy.
+  // With --assume-failure, the advice after a real refusal would be to recover nodes that are healthy.
   else if (deps.isDryRun && outcome === 'refused' && !deps.assumesFailure)
     hint = avoidOwnCommand(deps, await adviseAfterRefusal(deps, rehearsalHint))
   const advice = hint === null ? null : toAdviceRecord(hint)
@@ -181,7 +183,15 @@ export const rehearse = async <Options>(
 }
 
 /** Returns how the rehearsal ends. If the failure is only assumed, a refusal on the way is part of the preview. */
-const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState) => {
+const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState, other: OtherRecovery | null) => {
+  if (other !== null) {
+    // A cluster that is really broken, or a wrong flag, still fails the command. The layout of its nodes does not.
+    if (halt !== null && (isOver || halt.outcome !== 'refused') && !other.isDueToLayout)
+      return { ...pick(halt, ['outcome', 'exit', 'message', 'verdict']), hint: other.rehearsal }
+    const verdict = buildVerdict({ cause: 'other-recovery', detail: other.because })
+    const message = `${REHEARSED.message}; this failure needs another recovery: ${other.because}`
+    return { ...REHEARSED, message, hint: other.rehearsal, verdict }
+  }
   if (halt === null) return REHEARSED
   if (!deps.assumesFailure || isOver || halt.outcome !== 'refused') return halt
   const detail = `in this failure, a person would have to help: ${halt.message}`
@@ -203,9 +213,8 @@ const findAbsentFailure = async (rehearsal: RehearsalState): Promise<string | nu
 }
 
 /** Ends a dry run with its list of changes. On a healthy cluster, it also names the other ways to rehearse. */
-const showSummary = ({ changes, unlikely, endsAt, show }: RehearsalState, absentFailure: string | null): void => {
-  const planned = changes.filter((change) => !unlikely.includes(change))
-  if (planned.length > 0) show(toPlanEvent({ done: 0, changes: planned, endsAt }))
+const showSummary = ({ changes, endsAt, show }: RehearsalState, absentFailure: string | null): void => {
+  if (changes.length > 0) show(toPlanEvent({ done: 0, changes, endsAt }))
   if (absentFailure === null) return
   const text = advise`nothing is broken. To read the steps of this recovery: ${kdr('show', absentFailure)}.
       To practise on a disposable cluster: ${kdr('drill', absentFailure)}`
@@ -253,7 +262,7 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
       if (taken) projectedAfter = rehearsal.projected
       // The run would not take this branch, so its changes stay out of the plan, and do not shorten it.
       else if ('branch' in picked) {
-        rehearsal.unlikely.push(...rehearsal.changes.slice(changesBefore))
+        rehearsal.changes.splice(changesBefore)
         if (rehearsal.halt === null) rehearsal.endsAt = endsAt
       }
     }

@@ -111,9 +111,10 @@ export interface IncidentTime {
 export interface RunVerdict {
   /**
    * Says more exactly than the outcome why the run ended as it did. With `incomplete` and `loss-unknown`, the run has
-   * reached its end, and the cluster was seen to work.
+   * reached its end, and the cluster was seen to work. With `other-recovery`, the diagnosis of an assumed failure has
+   * advised another recovery than the rehearsed one.
    */
-  readonly cause: 'incomplete' | 'loss-unknown' | 'nothing-to-recover' | SignalName | null
+  readonly cause: 'incomplete' | 'loss-unknown' | 'nothing-to-recover' | 'other-recovery' | SignalName | null
   /** The part of the reason that the outcome, the cause and the other fields do not already give. */
   readonly detail: string | null
   readonly shortfalls: readonly ReportedShortfall[]

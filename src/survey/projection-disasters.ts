@@ -2,16 +2,31 @@
 // rebuilt after one. `kdr show` and dry runs rehearse a recovery on it. Nothing here changes the cluster itself.
 
 import { hasFacts, listAllPartitions } from '../model/facts.ts'
-import { mapKnown, unknown, valueForDisplay, valueOrSafeChoice } from '../model/known.ts'
-import type { ClusterNode, NodeRole } from '../model/node.ts'
+import {
+  isKnownAs,
+  isKnownFalse,
+  listKnownValues,
+  mapKnown,
+  unknown,
+  valueForDisplay,
+  valueOrSafeChoice,
+} from '../model/known.ts'
+import { type ClusterNode, NODE_ROLES, type NodeRole } from '../model/node.ts'
 import { formatPartition, type PartitionRow, PartitionTable } from '../model/partitions.ts'
-import type { ZooKeeperView } from '../model/quorum.ts'
+import {
+  countMajority,
+  hasServerMode,
+  isVoterActive,
+  type KraftView,
+  MAX_VOTER_SILENCE_MS,
+  type ZooKeeperServer,
+  type ZooKeeperView,
+} from '../model/quorum.ts'
 import { findBrokerNode, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import {
   asProjected,
   PROJECTED_SOURCE,
   projectAccessAndGroups,
-  projectBroker,
   projectBrokerDown,
   projectNode,
   projectPart,
@@ -40,73 +55,157 @@ const STOPPED_NODE: Partial<ClusterNode> = {
   signals: asProjected([]),
 }
 
-const projectNodesStopped = (survey: Survey, names: readonly string[]): Survey =>
-  names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
-
-const projectBrokersDown = (survey: Survey, ids: readonly number[]): Survey =>
-  ids.reduce((now, id) => {
-    const node = findBrokerNode(now, id)
-    return node === undefined
-      ? projectBrokerDown(now, id)
-      : projectNodesStopped(projectBrokerDown(now, id), [node.name])
-  }, survey)
-
 /** An imagined failure hits only the brokers that kdr has seen. */
 const listBrokersToFail = ({ brokers }: Survey): readonly number[] => valueForDisplay(brokers, []).map(({ id }) => id)
 
 const listNodeNames = ({ members }: Survey, role: NodeRole): readonly string[] =>
   listSeenNodes(members, role).map(({ name }) => name)
 
-const projectEnsembleLost = (view: ZooKeeperView): ZooKeeperView => ({
-  ...view,
-  servers: view.servers.map((server) => ({
-    ...server,
-    mode: asProjected('not-serving'),
-    syncedFollowers: asProjected(null),
-  })),
-  quorum: asProjected(false),
-  brokerIds: QUORUM_LOST,
-  controller: QUORUM_LOST,
+const listBrokersOn = (survey: Survey, names: readonly string[]): readonly number[] =>
+  listBrokersToFail(survey).filter((id) => names.includes(findBrokerNode(survey, id)?.name ?? ''))
+
+const projectNotServing = (server: ZooKeeperServer): ZooKeeperServer => ({
+  ...server,
+  mode: asProjected('not-serving'),
+  syncedFollowers: asProjected(null),
 })
 
-/** Projects that all nodes of the quorum have failed. Returns null if the survey shows none. */
-export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
-  if (!survey.coordination.known) return null
+const projectWithoutQuorum = <View extends ZooKeeperView | KraftView>(view: View): View =>
+  view.kind === 'kraft'
+    ? { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
+    : {
+        ...view,
+        servers: view.servers.map(projectNotServing),
+        quorum: asProjected(false),
+        brokerIds: QUORUM_LOST,
+        controller: QUORUM_LOST,
+      }
 
-  const view = survey.coordination.value
-  const names = listNodeNames(survey, view.kind === 'zookeeper' ? 'zookeeper' : 'controller')
-  if (names.length === 0) return null
+/** Projects the ensemble without the servers on these nodes. If its leader is among them, the first follower leads. */
+const projectServersFailed = (view: ZooKeeperView, names: readonly string[]): ZooKeeperView => {
+  const voters = view.servers.filter((server) => !hasServerMode(server, 'observer'))
+  const left = voters.filter((server) => !names.includes(server.member) && hasServerMode(server, 'leader', 'follower'))
+  if (left.length < (view.majority?.known ? view.majority.value : countMajority(voters.length)))
+    return projectWithoutQuorum(view)
 
-  const lostQuorum =
-    view.kind === 'zookeeper'
-      ? projectEnsembleLost(view)
-      : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
-  // A broker that shares its node with a controller fails with it.
-  const combinedBrokerIds = listBrokersToFail(survey).filter((id) =>
-    names.includes(findBrokerNode(survey, id)?.name ?? ''),
-  )
-  const withSilentBrokers = combinedBrokerIds.reduce(
-    (each, id) => projectBroker(each, id, { reachable: asProjected(false) }),
-    survey,
-  )
-  const projected = projectPart(projectNodesStopped(withSilentBrokers, names), 'brokers', (all) =>
-    all.map((broker) => ({ ...broker, registered: QUORUM_LOST })),
-  )
+  const leader = left.find((server) => hasServerMode(server, 'leader')) ?? left[0]
+  const servers = view.servers.map((server): ZooKeeperServer => {
+    if (names.includes(server.member)) return projectNotServing(server)
+    return server === leader
+      ? { ...server, mode: asProjected('leader'), syncedFollowers: asProjected(left.length - 1) }
+      : server
+  })
+  return { ...view, servers }
+}
+
+/** Projects the quorum without the controllers on these nodes. If its leader is among them, another voter leads. */
+const projectControllersFailed = (view: KraftView, survey: Survey, names: readonly string[]): KraftView => {
+  const controllers = listSeenNodes(survey.members, 'controller')
+  const failed = controllers.filter(({ name }) => names.includes(name))
+  const failedIds = [...listKnownValues(failed.map(({ id }) => id)), ...listBrokersOn(survey, names)]
+  const lost = projectWithoutQuorum(view)
+  if (!view.voters.known) return controllers.length - failed.length < countMajority(controllers.length) ? lost : view
+
+  const voters = view.voters.value
+  const left = voters.filter((voter) => !failedIds.includes(voter.id) && isVoterActive(view, voter) !== false)
+  const leader = left.find(({ id }) => isKnownAs(view.leaderId, id)) ?? left[0]
+  if (leader === undefined || left.length < countMajority(voters.length)) return lost
+
+  const silence = { lastFetchAgo: 2 * MAX_VOTER_SILENCE_MS, lastCaughtUpAgo: 2 * MAX_VOTER_SILENCE_MS }
   return {
-    survey: { ...projected, coordination: asProjected(lostQuorum) },
-    description: `as if ${names.join(', ')} had failed`,
+    ...view,
+    leaderId: asProjected(leader.id),
+    voters: asProjected(voters.map((voter) => (failedIds.includes(voter.id) ? { ...voter, ...silence } : voter))),
   }
 }
 
-/** Projects that the brokers which `select` chooses have failed. Returns null if it chooses none. */
+const listQuorumNodeNames = (survey: Survey): readonly string[] =>
+  survey.coordination.known
+    ? listNodeNames(survey, survey.coordination.value.kind === 'zookeeper' ? 'zookeeper' : 'controller')
+    : []
+
+const projectVotersFailed = (survey: Survey, names: readonly string[]): Survey => {
+  const quorumNodes = listQuorumNodeNames(survey)
+  if (!quorumNodes.some((name) => names.includes(name))) return survey
+  return projectPart(survey, 'coordination', (view) => {
+    // This needs no match between servers and nodes, which one address for a whole ensemble does not give.
+    if (quorumNodes.every((name) => names.includes(name))) return projectWithoutQuorum(view)
+    return view.kind === 'zookeeper' ? projectServersFailed(view, names) : projectControllersFailed(view, survey, names)
+  })
+}
+
+/** Projects that these brokers have failed. Without a quorum, no controller changes their ISRs or leaders. */
+const projectBrokersFailed = (survey: Survey, ids: readonly number[]): Survey => {
+  const { coordination } = survey
+  if (!coordination.known || !isKnownFalse(coordination.value.quorum)) return ids.reduce(projectBrokerDown, survey)
+  return projectPart(survey, 'brokers', (all) =>
+    all.map((broker) => ({
+      ...broker,
+      registered: QUORUM_LOST,
+      ...(ids.includes(broker.id) && { reachable: asProjected(false) }),
+    })),
+  )
+}
+
+const projectRegistryFailed = (survey: Survey, names: readonly string[]): Survey => {
+  const registryNodes = listNodeNames(survey, 'schema-registry')
+  if (!registryNodes.some((name) => names.includes(name))) return survey
+  const areAllFailed = registryNodes.every((name) => names.includes(name))
+  return projectRegistry(survey, (view) => ({
+    ...view,
+    instances: view.instances.map((instance) =>
+      areAllFailed || names.includes(instance.member ?? '') ? { ...instance, reads: asProjected(false) } : instance,
+    ),
+    ...(areAllFailed && { identities: asProjected([]), leader: asProjected(null) }),
+  }))
+}
+
+/**
+ * Projects that these nodes have failed with every role that they have. `brokers` may also name brokers whose node kdr
+ * does not know.
+ */
+const projectNodesFailed = (
+  survey: Survey,
+  names: readonly string[],
+  brokers = listBrokersOn(survey, names),
+): Survey => {
+  const stopped = names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
+  return projectRegistryFailed(projectBrokersFailed(projectVotersFailed(stopped, names), brokers), names)
+}
+
+/** Whether the failure that this survey pretends has stopped a node with several roles. */
+export const hasFailedSharedNode = ({ members }: Survey): boolean =>
+  valueOrSafeChoice(members, []).some(({ state, roles }) => state.by === PROJECTED_SOURCE && roles.length > 1)
+
+const projectAllFailed = (survey: Survey, names: readonly string[]): ProjectedDisaster | null =>
+  names.length === 0
+    ? null
+    : { survey: projectNodesFailed(survey, names), description: `as if ${names.join(', ')} had failed` }
+
+/** Projects that all nodes of the quorum have failed. Returns null if the survey shows none. */
+export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null =>
+  projectAllFailed(survey, listQuorumNodeNames(survey))
+
+/** Projects that all Schema Registry instances have failed. Returns null if there are none. */
+export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null =>
+  projectAllFailed(survey, listNodeNames(survey, 'schema-registry'))
+
+/** Projects that the brokers which `select` chooses have failed with their nodes. Returns null if it chooses none. */
 export const projectBrokersLost = (
   survey: Survey,
   select: (ids: readonly number[]) => readonly number[],
 ): ProjectedDisaster | null => {
   const ids = select(listBrokersToFail(survey))
-  return ids.length === 0
-    ? null
-    : { survey: projectBrokersDown(survey, ids), description: `as if broker ${ids.join(' and ')} had failed` }
+  if (ids.length === 0) return null
+  const names = ids.flatMap((id) => findBrokerNode(survey, id)?.name ?? [])
+  const otherRoles = NODE_ROLES.flatMap((role) => {
+    const shared = listNodeNames(survey, role).filter((name) => names.includes(name))
+    return role === 'broker' || shared.length === 0 ? [] : `, and also the ${role} on ${shared.join(' and ')}`
+  })
+  return {
+    survey: projectNodesFailed(survey, names, ids),
+    description: `as if broker ${ids.join(' and ')} had failed${otherRoles.join('')}`,
+  }
 }
 
 /** Projects that a reassignment has left its throttle on the first topic with followers, and that one of them lags. */
@@ -136,18 +235,6 @@ export const projectThrottleLeft = (survey: Survey): ProjectedDisaster | null =>
     },
     description: `as if a throttle held back ${partition} on broker ${broker}`,
   }
-}
-
-/** Projects that all Schema Registry instances have failed. Returns null if there are none. */
-export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {
-  const names = listNodeNames(survey, 'schema-registry')
-  const stopped = projectRegistry(projectNodesStopped(survey, names), (view) => ({
-    ...view,
-    instances: view.instances.map((instance) => ({ ...instance, reads: asProjected(false) })),
-    identities: asProjected([]),
-    leader: asProjected(null),
-  }))
-  return names.length === 0 ? null : { survey: stopped, description: `as if ${names.join(', ')} had failed` }
 }
 
 /** Projects that a topic has been deleted. Without a name, the survey keeps all its topics. */
@@ -180,7 +267,7 @@ export const projectGroupDeleted = (survey: Survey, name = 'a group'): Projected
 export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null => {
   if (!survey.members.known) return null
   const nodes = survey.members.value
-  const withoutQuorum = projectQuorumLost(projectBrokersDown(survey, listBrokersToFail(survey)))
+  const withoutQuorum = projectQuorumLost(listBrokersToFail(survey).reduce(projectBrokerDown, survey))
   if (nodes.length === 0 || withoutQuorum === null) return null
 
   const withoutDisks = nodes.reduce(

@@ -163,7 +163,10 @@ const renderClusterPage = async (
   // If brokers are really down, the page names those. Otherwise it names the brokers of the scenario's example.
   const failed = broker === null ? downBrokers : [broker]
   const isReal = failed.length > 0 && failed.every((id) => downBrokers.includes(id))
-  const brokersOnPage = failed.length > 0 ? failed : diagnoseCluster(example.survey).brokers
+  // On combined nodes, the example may also lose the quorum, whose verdict names no brokers.
+  const { incidents, brokers } = diagnoseCluster(example.survey)
+  const exampleBrokers = incidents.find(({ verdict }) => verdict === scenario.verdict)?.brokers ?? brokers
+  const brokersOnPage = failed.length > 0 ? failed : exampleBrokers
   const fillIns = describeSite(survey, world.ports.platform.commands, brokersOnPage)
 
   const isKraft = !fillIns.mayHaveZooKeeper

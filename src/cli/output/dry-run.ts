@@ -244,6 +244,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
   let impact: readonly string[] = []
   let plan: RunEventOfType<'plan.made'> | null = null
   let hasReachedEnd = false
+  let hasLastTaskFailed = false
   const gates = new Map<string, AskedGate>()
   const buffered: (readonly string[])[] = []
   let activity: string | null = null
@@ -274,6 +275,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
   }
   const sink = (event: RunEvent): void => {
     if (event.type === 'step.started') activity = event.title
+    if ('key' in event) hasLastTaskFailed = event.type === 'step.failed'
     if (event.type === 'step.progress') activity = event.detail
     if (event.type === 'step.withheld' && event.gate !== null) gates.set(event.key, event.gate)
 
@@ -282,7 +284,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     else if (event.type === 'plan.made') plan = event
     else if (event.type !== 'run.finished') buffered.push(steps.format(event))
     else {
-      hasReachedEnd = event.exitCode === 0
+      hasReachedEnd = event.exitCode === 0 && !hasLastTaskFailed
       close()
       const later = plural(steps.unevaluated, 'later task')
       if (steps.unevaluated > 0)

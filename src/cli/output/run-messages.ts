@@ -145,6 +145,7 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
     return finished.exitCode === 0
       ? 'DRY RUN complete: nothing was changed'
       : 'DRY RUN: kdr would refuse to abandon the run'
+  if (cause === 'other-recovery' && finished.exitCode === 0) return 'DRY RUN: this failure needs another recovery'
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
   if (dryRun) return 'DRY RUN: kdr would refuse this recovery'

@@ -86,7 +86,10 @@ describe('a dry run', () => {
     await rehearse(live.deps)
     expect(live.events.filter(({ type }) => type === 'choice.previewed')).toHaveLength(1)
     const projected = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), which))
-    await rehearse(projected.deps)
+    const { changes, gates } = await rehearse(projected.deps)
     expect(projected.events.filter(({ type }) => type === 'choice.previewed')).toHaveLength(2)
+    // The branch that the run would not take is no part of the plan, so it needs no approval either.
+    expect(changes.map(({ sentence }) => sentence)).toEqual(['switch hall on', 'switch a on'])
+    expect(gates).toHaveLength(2)
   })
 })

@@ -10,6 +10,8 @@ import { copyRecord, type DecodedRecord, decodeRecordFrom, decodeRecords } from 
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { isIdPlaceholder } from '../../model/schema-registry.ts'
+import { parseSchemaRecord } from '../../model/schemas/records.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
@@ -156,6 +158,7 @@ interface ExpectedRestore {
  * - `filling`: an earlier restore was filling it up to the offset of the first record.
  * - `partial`: it has the first records of the backup.
  * - `whole`: it ends at the right offset. Kafka has deleted `gone` of its records since (retention, DeleteRecords).
+ *   They may be followed by `placeholders`, the records with which kdr has skipped schema ids after the load.
  * - `purged`: it ends at the right offset but has no records, so kdr cannot tell whether it had those of the backup.
  * - `foreign`: it has other records.
  *
@@ -176,6 +179,7 @@ export type RestoreCheckpoint =
       readonly base: bigint
       readonly restored: number
       readonly gone: number
+      readonly placeholders?: number
     }
   | { readonly state: 'foreign'; readonly because: string }
 
@@ -192,10 +196,11 @@ export const readRestoreCheckpoint = async (
   backup: KafkaBackupReader,
   partition: TopicPartition,
   { start, end }: OffsetExtent,
-  { stored, records, preserve, toTime }: ExpectedRestore,
+  restore: ExpectedRestore,
   loading: boolean,
   signal: AbortSignal,
 ): Promise<RestoreCheckpoint> => {
+  const { stored, records, preserve, toTime } = restore
   // The first record may be at its original offset, or at the log start offset. After a finished restore, retention may
   // have moved the log start, so offset 0 is possible too.
   const bases = compact([
@@ -234,5 +239,11 @@ export const readRestoreCheckpoint = async (
   // A partition without records in the backup ends with filler records even after its load.
   if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve))
     return { state: 'filling' }
+
+  // The backup may itself end with a placeholder, so leave out one at a time.
+  if (isIdPlaceholder(parseSchemaRecord(last))) {
+    const before = await readRestoreCheckpoint(backup, partition, { start, end: end - 1n }, restore, loading, signal)
+    if (before.state === 'whole') return { ...before, placeholders: (before.placeholders ?? 0) + 1 }
+  }
   return { state: 'foreign', because: `its last record, at offset ${end - 1n}, does not come from this backup` }
 }

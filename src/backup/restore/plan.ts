@@ -70,7 +70,7 @@ export interface TopicRestorePlan {
 export const getUnknownConfigs = (plan: TopicRestorePlan): TopicRestorePlan['unknownConfigs'] =>
   'unknownConfigs' in plan ? plan.unknownConfigs : {}
 
-export interface PartitionRestorePlan {
+interface PartitionRecords {
   readonly topic: string
   readonly target: string
   readonly partition: number
@@ -84,6 +84,12 @@ export interface PartitionRestorePlan {
    */
   readonly gone: number
 }
+
+/** `placeholders` counts the records after the restored ones with which an earlier restore has skipped schema ids. */
+export type PartitionRestorePlan = PartitionRecords | (PartitionRecords & { readonly placeholders: number })
+
+export const countPlaceholders = (plan: PartitionRestorePlan): number =>
+  'placeholders' in plan ? plan.placeholders : 0
 
 /** What earlier restores have left in the cluster (see earlier-loads.ts). */
 export interface EarlierLoads {
@@ -466,8 +472,12 @@ const planPartition = (
     gone,
   })
 
-  if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole'))
-    return buildPlan(checkpoint.how, checkpoint.base)
+  if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole')) {
+    const plan = buildPlan(checkpoint.how, checkpoint.base)
+    return checkpoint.state === 'whole' && checkpoint.placeholders
+      ? { ...plan, placeholders: checkpoint.placeholders }
+      : plan
+  }
 
   const end = findEndOffset(input, topic, stored.partition)
   const fillable = explainUnfillable(input, topic) === null ? MAX_FILLED_OFFSETS : 0n

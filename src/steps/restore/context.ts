@@ -12,7 +12,12 @@ import {
   type RestoreChain,
   type RestoreOptions,
 } from '../../backup/restore/options.ts'
-import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
+import {
+  countPlaceholders,
+  type PartitionRestorePlan,
+  type RestorePlan,
+  type TopicRestorePlan,
+} from '../../backup/restore/plan.ts'
 import { openRestoreChain } from '../../backup/restore/point-in-time.ts'
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import type { StageIdPrefix } from '../../backup/restore/step-ids.ts'
@@ -323,6 +328,10 @@ export const findTargetExtent = (
 export const getPlannedEndOffset = ({ base, records }: Pick<PartitionRestorePlan, 'base' | 'records'>): bigint =>
   base + BigInt(records)
 
+/** Whether a partition that ends at `end` has more records than kdr has written or will write. */
+const isOverfull = (plan: PartitionRestorePlan, end: bigint): boolean =>
+  end > getPlannedEndOffset(plan) + BigInt(countPlaceholders(plan))
+
 /** Returns the settings that a topic has of its own, or null if it is missing or they could not be read. */
 export const findTopicOverrides = (now: Survey, topic: string): ReadonlyMap<string, string | null> | null => {
   const existing = now.contents.known ? now.contents.value.topics.get(topic) : undefined
@@ -393,9 +402,7 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
       const foreign = plans.filter((plan) => {
         const extent = findTargetExtent(now, plan)
         return (
-          extent !== null &&
-          extent.end > getPlannedEndOffset(plan) &&
-          !(extent.start === extent.end && extent.end <= plan.base)
+          extent !== null && isOverfull(plan, extent.end) && !(extent.start === extent.end && extent.end <= plan.base)
         )
       })
 
@@ -504,7 +511,7 @@ export const checkLoadProgress = (
   const unreadable = describeUnreadableOffsets(now, partitions)
   if (unreadable !== null) return toUnreadableProgress(restore, unreadable)
 
-  const overfull = partitions.find((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
+  const overfull = partitions.find((plan) => isOverfull(plan, findTargetExtent(now, plan)?.end ?? 0n))
   if (overfull !== undefined && !mayHaveGrown) {
     const name = formatTargetPartition(overfull)
     const fatalReason = `${name} has more records than the backup: another client writes to it`

@@ -3,7 +3,7 @@
 // which a registry needs in order to start.
 
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
-import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { countPlaceholders, type TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { NOTE_SCHEMA_IDS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { decide, type Step } from '../../engine/step.ts'
@@ -77,7 +77,12 @@ const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<
   const highestIds = [saved, listExportedRecords(metadata), replaced].map((records) =>
     new SchemasTopicState(records).findHighestId(),
   )
-  return { topic, highestId: Math.max(...highestIds, ...listEarlierSkips(world, now, topic)) }
+  // A topic that ends with the placeholder of an earlier restore has given out no id since. That skip is enough.
+  const isSkipped = restore.plan.value().partitions.some((each) => each.target === topic && countPlaceholders(each) > 0)
+  const earlier = isSkipped
+    ? [new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId() - RESERVED_IDS]
+    : listEarlierSkips(world, now, topic)
+  return { topic, highestId: Math.max(...highestIds, ...earlier) }
 }
 
 export interface SchemaIdSkip {

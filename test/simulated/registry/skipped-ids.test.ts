@@ -167,6 +167,40 @@ describe('a restore', () => {
     },
   )
 
+  it.each([[['_schemas']], [[]]])('changes nothing if it is repeated for the topics %j', async (topics) => {
+    const [cluster, target] = [await openCluster(), openEmpty()]
+    await restore(cluster, target, { topics })
+    const { deps } = composeRestore(target, cluster.store, { name: cluster.name, topics })
+    const { exit, why, gates } = await executeRun(deps)
+    expect([exit, gates], why).toEqual(['ok', []])
+    expect(await listIdPlaceholders(target)).toEqual([1001])
+  })
+
+  it('loads the other topics after a restore of the schemas alone, with no second placeholder', async () => {
+    const [cluster, target] = [await openCluster(), openEmpty()]
+    await restore(cluster, target, { topics: ['_schemas'] })
+    await restore(cluster, target)
+    expect(await listIdPlaceholders(target)).toEqual([1001])
+  })
+
+  it('is repeated although its backup ends with a placeholder', async () => {
+    const [cluster, first, second] = [await openCluster(), openEmpty(), openEmpty()]
+    await restore(cluster, first, { topics: ['_schemas'] })
+    cluster.name = await backUpSimulation(first, cluster.store)
+    await restore(cluster, second, { topics: ['_schemas'] })
+    await restore(cluster, second, { topics: ['_schemas'] })
+    expect(await listIdPlaceholders(second)).toEqual([1001, 2001])
+  })
+
+  it('is not repeated over a schema that was registered after its placeholder', async () => {
+    const [cluster, target] = [await openCluster(), openEmpty()]
+    await restore(cluster, target, { topics: ['_schemas'] })
+    await store(target, 'coupon', 1002)
+    const { deps } = composeRestore(target, cluster.store, { name: cluster.name, topics: ['_schemas'] })
+    const { exit, why } = await executeRun(deps)
+    expect([exit, why]).toEqual(['refused', expect.stringContaining('_schemas already exists')])
+  })
+
   it('to a time skips the later ids of its backup', async () => {
     const [cluster, target] = [await openCluster(), openEmpty()]
     await store(cluster.simulation, 'parcel', 5000)

@@ -56,7 +56,7 @@ type ProtectorContext = ReturnType<typeof createProtectTasks>
  * Runs `work` with a new signal that is aborted when `parent` is. The parent signal lives for months, so using it
  * directly would keep everything in memory that was ever derived from it.
  */
-const withOwnSignal = async <T>(parent: AbortSignal, work: (own: AbortController) => Promise<T>): Promise<T> => {
+export const withOwnSignal = async <T>(parent: AbortSignal, work: (own: AbortController) => Promise<T>): Promise<T> => {
   parent.throwIfAborted()
   const own = new AbortController()
   setMaxListeners(0, own.signal)

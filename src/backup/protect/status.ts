@@ -185,9 +185,10 @@ export const MAX_CLOCK_SKEW_MS = seconds(5)
 
 /** Returns a suffix for the health message that says what keeps the restorable moment old. It may be empty. */
 const describeObstacle = ({ problems, runningFull, state, inconsistent }: ProtectStatus): Message => {
-  const problem = problems.get('store') ?? problems.get('backup')
-  if (runningFull !== null) return `; kdr is writing ${runningFull}`
+  // While a full backup runs, the problem of the task `backup` is that of the round before.
+  const problem = problems.get('store') ?? (runningFull === null ? problems.get('backup') : undefined)
   if (problem !== undefined) return advise`; ${problem.text}`
+  if (runningFull !== null) return `; kdr is writing ${runningFull}`
   if (inconsistent[0] !== undefined) return `; the last backup is not consistent for ${inconsistent[0].what}`
   return state === 'standby' ? '; another kdr protect has the store' : ''
 }

@@ -16,6 +16,7 @@ import {
   type ProtectSetup,
   ProtectStatus,
 } from '../../../backup/protect/status.ts'
+import { watchStore } from '../../../backup/protect/store-watch.ts'
 import type { PrunePolicy } from '../../../backup/prune/retention-rules.ts'
 import { omitUndefined } from '../../../collections.ts'
 import { DEFAULT_PROTECT_ADDRESS, isBucketLocation } from '../../../config/backup.ts'
@@ -254,14 +255,9 @@ const protectWorld = async (
 
   // The bookmarks are saved in the background. `backupsEnded` also stops that if the backups end with an error.
   const backupsEnded = new AbortController()
+  const whileBackingUp = AbortSignal.any([interruption.signal, backupsEnded.signal])
   const pairs = await listPairsOfCluster(invocation, world.name)
-  const bookmarking = protectPairs(
-    invocation,
-    pairs,
-    status,
-    clock,
-    AbortSignal.any([interruption.signal, backupsEnded.signal]),
-  )
+  const bookmarking = protectPairs(invocation, pairs, status, clock, whileBackingUp)
 
   const reportStoreProblem = (problem: string | null) =>
     problem === null ? status.clearProblem('store') : status.setProblem('store', problem)
@@ -304,7 +300,10 @@ const protectWorld = async (
         resumeCommand: kdr('backup', 'create'),
       }
       logStart(status, setup)
-      await runProtector(setup, status, interruption.signal)
+      await Promise.all([
+        runProtector(setup, status, interruption.signal),
+        watchStore({ store, clock, every: schedule.every }, status, whileBackingUp),
+      ])
     },
   )
 

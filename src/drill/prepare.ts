@@ -8,16 +8,21 @@ import { serializeSchemaManifest } from '../backup/format/schema-manifest.ts'
 import { openVerifiedChain } from '../backup/read/chain.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../backup/restore/options.ts'
 import { writeSavedSurvey } from '../backup/saved-surveys.ts'
-import { KdrError } from '../errors.ts'
+import { compact } from '../collections.ts'
+import { errorMessage, KdrError, unlessAborted } from '../errors.ts'
 import { joinTruncated } from '../judgement/findings.ts'
+import { getRegistryView } from '../judgement/schema-registry.ts'
 import { explainUnread, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
 import { isKnownTrue, valueOrSafeChoice } from '../model/known.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import {
+  describeSchemaVersion,
   isCanarySubject,
+  isOwnSubject,
   type RegistryView,
   type SchemaManifest,
   type SchemaVersion,
+  toSchemaIdentity,
 } from '../model/schema-registry.ts'
 import type { Survey } from '../model/survey.ts'
 import type { RecoveryChoices } from '../operations/requests.ts'
@@ -26,8 +31,9 @@ import type { BackupStore } from '../ports/backup-store.ts'
 import type { FaultVictim } from '../ports/faults.ts'
 import { poll } from '../ports/retry.ts'
 import { exportSchemas } from '../survey/export-schemas.ts'
+import { readSchemaVersions } from '../survey/read-schemas.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
-import { type Millis, seconds } from '../units.ts'
+import { type Millis, plural, seconds } from '../units.ts'
 import { VERSION } from '../version.ts'
 import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
 import type { DrillDeps } from './report.ts'
@@ -162,6 +168,32 @@ const exportWhenComplete = async (
   })
 }
 
+/** Compares what each instance serves with the schemas from before the fault. */
+const listSchemaProblems = async (
+  { ports, observe, interrupt: { signal } }: DrillDeps,
+  before: readonly SchemaVersion[],
+): Promise<readonly string[]> => {
+  // An instance may have a new address after its restart.
+  const instances = getRegistryView(await observe(['members', 'registry'], null, signal))?.instances ?? []
+  if (instances.length === 0) return ['kdr found no Schema Registry after the recovery, so it compared no schema']
+
+  const compare = async (url: string): Promise<string | null> => {
+    const served = new Set((await readSchemaVersions(ports.registry, url, signal)).map(toSchemaIdentity))
+    const lost = before.filter((each) => !served.has(toSchemaIdentity(each))).map(describeSchemaVersion)
+    return lost.length === 0
+      ? null
+      : `${url} has lost ${lost.length} of ${plural(before.length, 'schema')}: ${joinTruncated(lost, 3)}`
+  }
+  const problems = await Promise.all(
+    instances.map(({ url }) =>
+      compare(url).catch(
+        unlessAborted(signal, (error) => `kdr could not read the schemas of ${url}: ${errorMessage(error)}`),
+      ),
+    ),
+  )
+  return compact([before.length === 0 && 'the registry had no schema, so the drill proves nothing', ...problems])
+}
+
 export interface PreparedDrill {
   /** What an operator would tell the recovery. */
   readonly choices: RecoveryChoices
@@ -169,11 +201,13 @@ export interface PreparedDrill {
   readonly store?: BackupStore
   /** What the configuration of the cluster would say about its rebuild. */
   readonly rebuild?: World['settings']['rebuild']
+  /** Returns what is wrong after the recovery, apart from the ledger. */
+  check?(signal: AbortSignal): Promise<readonly string[]>
   clear(signal: AbortSignal): Promise<void>
 }
 
 /**
- * Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes
+ * Prepares a drill of the registry. Registers versions with references, a soft-deleted version and settings, writes
  * records with their schema ids, and exports the schemas to a file, as an operator would have done. `saveFile` writes a
  * file for the run and returns its path. Throws `nothing-to-break` if the cluster has no Schema Registry.
  */
@@ -192,13 +226,26 @@ export const prepareDrillSchemas =
       })
 
     await registerDrillSchemas(deps, url, signal)
-    await sendRecords(deps, healthy, signal)
-    const text = serializeSchemaManifest(await exportWhenComplete(deps, view, healthy, signal))
+    const manifest = await exportWhenComplete(deps, view, healthy, signal)
+    // In a registry with schemas of its own, the ids of the drill's records would mean other schemas, or none.
+    const hasDrillSchemas = manifest.versions.some(({ subject }) => subject === ORDERS_SUBJECT)
+    if (hasDrillSchemas) await sendRecords(deps, healthy, signal)
+    const text = serializeSchemaManifest(manifest)
+    const versions = manifest.versions.filter((each) => !isOwnSubject(each))
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
 
     return {
       choices: { schemas },
-      clear: (deadline) => deps.write.probe.deleteTopic(DRILL_TOPIC, deadline),
+      check: () =>
+        poll(deps.ports.clock, () => listSchemaProblems(deps, versions), {
+          until: (problems) => problems.length === 0,
+          every: seconds(2),
+          timeout: SCHEMA_SYNC_TIMEOUT_MS,
+          signal,
+        }),
+      clear: async (deadline) => {
+        if (hasDrillSchemas) await deps.write.probe.deleteTopic(DRILL_TOPIC, deadline)
+      },
     }
   }
 
@@ -263,8 +310,6 @@ export interface BackedUpDrill extends PreparedDrill {
   readonly victim?: FaultVictim
   /** Does what clients and schedules would do between the fault and the recovery. */
   afterFault?(): Promise<void>
-  /** Returns what is wrong after the recovery, apart from the ledger. */
-  check?(signal: AbortSignal): Promise<readonly string[]>
 }
 
 /**

@@ -55,17 +55,17 @@ export const schemaRegistryScenario: Scenario = {
   aspects: ['schemas'],
   probesFirst: true,
   drill: {
-    // The drill expects this scenario's verdict and a recovery, unless a fault says otherwise:
+    // Every recovery gets schemas that it could lose. The drill expects this scenario's verdict and a recovery,
+    // unless a fault says otherwise:
     // - After `lose-schemas`, the diagnosis says `healthy`, because only an export shows that an empty registry has
     //   lost schemas. The drill `prepares` that export.
     // - After `kill-registry-reader`, it also says `healthy`, because only a write shows the failure.
-    // - `hang-registry` needs schemas, because the restart of a hung instance on an empty topic counts as a loss.
     // - After `schemas-leaderless`, it is Kafka that needs the repair, so this recovery must refuse.
     faults: {
-      'stop-registry': {},
-      'kill-registry': {},
+      'stop-registry': { prepares: 'schemas' },
+      'kill-registry': { prepares: 'schemas' },
       'hang-registry': { prepares: 'schemas' },
-      'kill-registry-reader': { verdict: 'healthy' },
+      'kill-registry-reader': { verdict: 'healthy', prepares: 'schemas' },
       'lose-schemas': { verdict: 'healthy', prepares: 'schemas' },
       'schemas-leaderless': { verdict: 'single-broker', outcome: 'refused' },
     },

@@ -51,7 +51,9 @@ const expectOneScreenEach = (plans: readonly ChangePlan[]): void => {
 const FAULTS = SCENARIOS.filter(({ rebuilds }) => rebuilds !== true).flatMap((entry) =>
   Object.entries(entry.drill.faults).flatMap(([fault, expects]) => {
     const simulated = openSimulation({ registries: 2 }).faults.supported.includes(fault as Fault)
-    const isPlain = expects.prepares === undefined && expects.refusedOn?.includes('simulated') !== true
+    // The test prepares no schemas, which only these faults need.
+    const isPlain =
+      !['hang-registry', 'lose-schemas'].includes(fault) && expects.refusedOn?.includes('simulated') !== true
     return simulated && isPlain ? [{ id: entry.id, entry, fault: fault as Fault, expects }] : []
   }),
 )

@@ -327,6 +327,38 @@ it('passes a drill of lost schemas with its own schemas and records, and leaves 
   expect(partitions.topics.map(({ name }) => name).filter((name) => name.startsWith('__kdr'))).toEqual([])
 })
 
+describe('the default drill of the registry', () => {
+  /** `afterRecovery` runs between the recovery and the drill's own comparison. */
+  const drill = (simulation: Simulation, afterRecovery = async () => {}) => {
+    const { deps: staged } = composeRun(simulation, { scenario: registryRunbook })
+    const prepareSchemas = prepareDrillSchemas(staged, (name, text) => {
+      simulation.files.set(name, text)
+      return name
+    })
+    const prepare: typeof prepareSchemas = async (healthy) => {
+      const prepared = await prepareSchemas(healthy)
+      return { ...prepared, check: (signal) => afterRecovery().then(() => prepared.check?.(signal) ?? []) }
+    }
+    const request = { deps: staged, faults: simulation.faults, fault: 'stop-registry', kafka: 'simulated' } as const
+    return runDrill({ ...request, prepare, onPhase: () => {}, before: [] })
+  }
+
+  it('fails if a schema is gone after a verified recovery', async () => {
+    const simulation = openSimulation({ registries: 2 })
+    const key = Buffer.from(JSON.stringify({ keytype: 'SCHEMA', subject: 'kdr-drill-basket', version: 1, magic: 1 }))
+    const loseSchema = async () =>
+      void (await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [{ key, value: null }], NO_ABORT))
+    const lost = expect.stringContaining('has lost 1 of 5 schemas: kdr-drill-basket 1 (id 112)')
+    expect(await drill(simulation, loseSchema)).toMatchObject({ outcome: 'recovered', problems: [lost, lost] })
+  })
+
+  it('passes on a registry that has schemas of its own, and adds none', async () => {
+    const simulation = await openWithSchemas()
+    expect(await drill(simulation)).toMatchObject({ result: 'PASS', problems: [] })
+    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
+  })
+})
+
 describe('a Schema Registry recovery', () => {
   const leaderless = async () => {
     const simulation = await openWithSchemas()

@@ -10,7 +10,7 @@
 import { AnswerLog } from '../engine/answer-log.ts'
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps } from '../engine/interaction.ts'
-import { Journal } from '../engine/journal.ts'
+import { Journal, type JournalLine } from '../engine/journal.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import { advise, kdr, kdrNext } from '../model/advice.ts'
@@ -59,12 +59,20 @@ const WARM_UP_MS: Millis = seconds(3)
 /** The titles of the phases whose names, which JSON keeps, would not be clear on the screen. */
 const PHASE_TITLES: ReadonlyMap<string, string> = new Map([
   ['check that it is healthy', 'check that the cluster is healthy'],
+  ['prepare', 'register test schemas, and export them'],
   ['write a ledger of acknowledged records', 'write test records'],
-  ['recover: verify', 'recover: verify, and the checks after that'],
+  ['failover-planned', 'planned failover'],
+  ['recover: verify', 'verify, and the checks after that'],
   ['read the ledger back', 'read the test records back'],
 ])
 
-export const getPhaseTitle = (name: string): string => PHASE_TITLES.get(name) ?? name
+const toPhaseName = ({ phase }: { readonly phase: string }): string => `recover: ${phase}`
+
+/** The name of a phase of the recovery has only its id, so its title comes from the recovery's `journal`. */
+export const getPhaseTitle = (name: string, journal: readonly JournalLine[] = []): string => {
+  const started = journal.filter((line) => line.type === 'phase.started').find((line) => toPhaseName(line) === name)
+  return PHASE_TITLES.get(name) ?? started?.title.replace(/^./, (first) => first.toLowerCase()) ?? name
+}
 
 /**
  * Returns `timed`, which runs and measures one phase of a drill, and the list of the measured `phases`. Their names
@@ -124,7 +132,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
     const onEvent = (event: RunEvent): void => {
-      if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
+      if (event.type === 'phase.finished') phases.push({ name: toPhaseName(event), seconds: event.seconds })
       if (event.type === 'step.settled') settledSteps.push(event)
     }
     const { choices = {}, store = null, rebuild } = backedUp ?? prepared ?? {}
@@ -149,7 +157,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     const assessedLoss = await timed('assess the losses', () =>
       assessLedgerLoss(deps.ports, ledger.topic, surveyBeforeFault, restored, signal),
     )
-    const findings = (await backedUp?.check?.(clock.deadline(seconds(30), signal))) ?? []
+    const findings = (await (backedUp ?? prepared)?.check?.(clock.deadline(seconds(30), signal))) ?? []
     const report = buildDrillReport(request, {
       healthy,
       broken: brokenNodes,

@@ -1,5 +1,6 @@
 // Reads earlier runs from their journals, and chooses the run that a command is about if the user names none. A damaged
 // journal is reported as unreadable, and kdr never guesses from it.
+
 import { adviseOnSupersededRun, findSupersedingRun } from '../backup/restore/past-restores.ts'
 import { readHealthyAt } from '../backup/runs/incident-ends.ts'
 import { type Abandonment, adviseAfterAbandonment, findAbandonment, readRunLines } from '../engine/abandonment.ts'
@@ -13,6 +14,7 @@ import { EXIT_CODES, usageError } from '../errors.ts'
 import type { RunMeasurements } from '../judgement/run-statistics.ts'
 import { advise, kdr, kdrNext, type Message, spellCommands, toAdviceRecord } from '../model/advice.ts'
 import { toSharedIdentity } from '../model/node.ts'
+import { nameRunScenario } from '../model/quorum-names.ts'
 import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import { isIncomplete } from '../model/verdict.ts'
 import type { RunStore, SharedRunInfo } from '../ports/run-store.ts'
@@ -78,7 +80,7 @@ const findRunEnd = (
   if (insteadOfResume !== null) return { ...withHint(end, insteadOfResume), verdict }
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
   if (started?.platform !== 'simulated' || last.hint === null) return end
-  return withHint(end, kdr('drill', started.scenario, '--simulated'))
+  return withHint(end, kdr('drill', nameRunScenario(started), '--simulated'))
 }
 
 /** Measures the incident of a run whose release stored no such time. */

@@ -15,6 +15,7 @@ import type { CommandSelection } from '../model/kdr-command.ts'
 import { formatLeftChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import { isPairRunKind } from '../model/pair/pair.ts'
+import { nameRunScenario } from '../model/quorum-names.ts'
 import { formatFollowUp, isIncomplete, listShownFollowUps } from '../model/verdict.ts'
 import { formatInstant, type Instant, plural } from '../units.ts'
 import { buildIncidentTimeline, findClusterDeath } from './incident-timeline.ts'
@@ -162,12 +163,13 @@ const listActionItems = (
 }
 
 const listPreventionMeasures = (
-  { earlier, scenario, kind }: IncidentReportDraft,
+  { earlier, scenario, title, kind }: IncidentReportDraft,
   selection: CommandSelection | undefined,
 ): IncidentReport['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
   const history = drills === 0 ? 'no earlier drill' : `${drills} so far`
-  const drill = spellCommands(kdr('drill', isPairRunKind(scenario) ? 'failover' : `${scenario}`), selection)
+  const name = isPairRunKind(scenario) ? 'failover' : nameRunScenario({ scenario: `${scenario}`, title })
+  const drill = spellCommands(kdr('drill', name), selection)
   const practice = `Practise this recovery every month: ${drill} (${history} on this machine)`
   return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
 }

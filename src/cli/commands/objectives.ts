@@ -1,5 +1,6 @@
 // kdr objectives: prints the RTO and the RPO for each kind of recovery and for failovers.
 // Beside them it shows what past recoveries and drills have achieved, including those that colleagues have shared.
+
 import { compact } from '../../collections.ts'
 import { findClusterSection } from '../../config/load.ts'
 import { resolveObjectives } from '../../config/objectives.ts'
@@ -14,7 +15,8 @@ import {
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { withObjectives } from '../../model/objectives.ts'
 import { PAIR_RUN_KINDS, type PairSettings } from '../../model/pair/pair.ts'
-import { listRunSummaries, toPastRuns } from '../../report/history.ts'
+import { nameRunScenario } from '../../model/quorum-names.ts'
+import { listRunSummaries, type RunSummary, toPastRuns } from '../../report/history.ts'
 import { outlinePairRunbook } from '../../scenarios/failover/runbook.ts'
 import { ALL_SCENARIOS } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
@@ -128,6 +130,12 @@ const listPairRunbooks = (pairs: readonly PairSettings[]) => {
   return PAIR_RUN_KINDS.map((kind) => outlinePairRunbook(kind, objectives).runbook)
 }
 
+/** This command opens no cluster. `quorum` is right for both kinds, so only a run on ZooKeeper keeps the other word. */
+const nameQuorumRow = (rows: readonly ObjectiveRow[], runs: readonly RunSummary[]): readonly ObjectiveRow[] =>
+  runs.some(({ started }) => started !== null && nameRunScenario(started) === 'zookeeper')
+    ? rows
+    : rows.map((row) => (row.scenario === 'zookeeper' ? { ...row, scenario: 'quorum' } : row))
+
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { globals, terminal } = invocation
   const all = listRunSummaries((await openRunHistory(invocation)).store)
@@ -138,9 +146,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     (pair) => cluster === undefined || [pair.name, pair.primary.cluster, pair.standby.cluster].includes(cluster),
   )
   const names = [cluster, ...pairs.map(({ name }) => name)]
-  const past = all
-    .filter(({ started }) => cluster === undefined || names.includes(started?.cluster))
-    .flatMap(toPastRuns)
+  const runs = all.filter(({ started }) => cluster === undefined || names.includes(started?.cluster))
+  const past = runs.flatMap(toPastRuns)
   const config = loadCommandConfig(invocation)
   const configured = resolveObjectives(
     findClusterSection(config, findConfiguredClusterName(invocation, config))?.objectives,
@@ -156,6 +163,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     }),
   )
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/objectives/1', scenarios: rows })
-  else printLines(terminal, formatObjectives(rows))
+  else printLines(terminal, formatObjectives(nameQuorumRow(rows, runs)))
   return 'ok'
 }

@@ -153,11 +153,12 @@ const renderClusterPage = async (
   const broker = isAboutOneBroker ? (choices.broker ?? downBrokers[0] ?? null) : null
   // The example is the survey as it would look after this scenario's failure.
   const example = scenario.example(survey, broker)
+  const [name = scenario.id] = invocation.args
   if (example === null)
-    throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${scenario.id}`, {
+    throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${name}`, {
       code: 'nothing-seen',
       exit: 'unknown',
-      hint: advise`${kdrNext('show', scenario.id, '--offline')} prints the page without a cluster`,
+      hint: advise`${kdrNext('show', name, '--offline')} prints the page without a cluster`,
     })
 
   // If brokers are really down, the page names those. Otherwise it names the brokers of the scenario's example.

@@ -1,6 +1,8 @@
 // Builds the JUnit report of a recovery for CI systems, from its events. The report has a test case for each task, one
 // for each safety check that refused, and one for the run as a whole.
+
 import type { RunEvent } from '../../engine/events.ts'
+import { nameRunScenario } from '../../model/quorum-names.ts'
 import { writeReportFile } from './atomic-file.ts'
 import { formatRunVerdict, type RunEventOfType } from './run-messages.ts'
 
@@ -58,7 +60,7 @@ export const createJunitReport = (): JunitReport => {
   const cases = new Map<string, JunitCase>()
   let started: RunEventOfType<'run.started'> | null = null
   let phase = 'run'
-  const suite = () => started?.scenario ?? 'kdr'
+  const suite = () => (started === null ? 'kdr' : nameRunScenario(started))
 
   const getCase = (key: string): JunitCase => {
     const found = cases.get(key) ?? { name: key, group: `${suite()}.${phase}`, ...UNFINISHED }

@@ -5,6 +5,7 @@ import { compact } from '../../collections.ts'
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { type Capability, findLack, isManagedService } from '../../model/capabilities.ts'
 import { type GoodNews, toEvidence, toPlainWord } from '../../model/evidence.ts'
+import { nameScenario } from '../../model/survey.ts'
 import { formatInstant, minutes, plural } from '../../units.ts'
 import { explainUnreachable } from '../diagnosis/unreachable.ts'
 import { BACKUP_DRILL_CHECK } from './backup-drill.ts'
@@ -134,12 +135,9 @@ const checkExpiryRules = ({ backups }: ReadinessFacts): ReadinessAnswer => {
   )
 }
 
-const checkDrills = ({
-  drills: all,
-  drillsUnseen,
-  survey: { takenAt: now },
-  limits,
-}: ReadinessFacts): ReadinessAnswer => {
+const checkDrills = ({ drills, drillsUnseen, survey, limits }: ReadinessFacts): ReadinessAnswer => {
+  const now = survey.takenAt
+  const all = drills.map(({ scenario, last }) => ({ scenario: nameScenario(scenario, survey), last }))
   const neverDrilled = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
   const overdue = all.flatMap(({ scenario, last }) =>
     last !== null && now - last > limits.drill ? [{ scenario, last }] : [],

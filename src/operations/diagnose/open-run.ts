@@ -12,6 +12,7 @@ import { readAdvice } from '../../engine/old-journals.ts'
 import { advise, advisesCommand, formatKdrCommand, joinAdvice, type Message } from '../../model/advice.ts'
 import { listLeftItems } from '../../model/left-changes.ts'
 import { isSameCluster, type TargetIdentity } from '../../model/node.ts'
+import { nameRunScenario } from '../../model/quorum-names.ts'
 import type { Recovery } from '../../model/recovery.ts'
 import { type Diagnosis, needsServerRepair, type Survey } from '../../model/survey.ts'
 import type { RunLock, RunStore } from '../../ports/run-store.ts'
@@ -227,7 +228,7 @@ export interface RunAdvice extends Pick<Diagnosis, 'next' | 'instead' | 'doNot'>
 }
 
 const describeRun = ({ id, state, by, summary }: OpenRun, now: Instant): string => {
-  const subject = `${summary?.started?.scenario ?? id} by ${by}`
+  const subject = `${summary?.started ? nameRunScenario(summary.started) : id} by ${by}`
   const formatAge = (at: string): string => formatDuration(Math.round((now - parseInstant(at)) / 1000) * 1000)
   const [first, last] = [summary?.lines[0], summary?.lines.at(-1)]
   if (state === 'running') {

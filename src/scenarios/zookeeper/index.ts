@@ -58,6 +58,7 @@ import {
 } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { countMajority, isVoterActive, type KraftView } from '../../model/quorum.ts'
+import { KRAFT_QUORUM_TITLE } from '../../model/quorum-names.ts'
 import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
@@ -368,7 +369,7 @@ export const zookeeperScenario: Scenario = {
   id: 'zookeeper',
   aliases: ['quorum', 'controllers'],
   title: 'ZooKeeper ensemble or KRaft controller quorum failure',
-  kraftTitle: 'KRaft controller quorum failure',
+  kraftTitle: KRAFT_QUORUM_TITLE,
   verdict: 'zookeeper',
   symptoms: ['ZooKeeper servers, or KRaft controllers, are down or do not serve', ...BROKER_SYMPTOMS],
   kraftSymptoms: ['The controllers are down or do not serve', ...BROKER_SYMPTOMS],

@@ -3,7 +3,7 @@
 // The drill writes records to a test topic (the ledger) throughout, and checks afterwards that no acknowledged record
 // is lost.
 import { compact, pick } from '../../../collections.ts'
-import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
+import { type DrillRequest, getPhaseTitle, runDrill } from '../../../drill/drill.ts'
 import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
 import { prepareDataDrill } from '../../../drill/prepare-data.ts'
 import { createProtectedDrill } from '../../../drill/protected-drill.ts'
@@ -23,6 +23,7 @@ import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { type OperationPorts, onOpenWorld, type RunOperator } from '../../../operations/ports.ts'
 import { resolveScenario } from '../../../operations/recover/options.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
+import { readRunSummary } from '../../../report/history.ts'
 import { formatIncidentTime } from '../../../report/journal-summary.ts'
 import { ALL_SCENARIOS } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, Scenario } from '../../../scenarios/shared/scenario.ts'
@@ -105,19 +106,28 @@ const formatAcceptedLoss = (names: readonly string[]): string =>
     ? 'records that no backup has, with approval'
     : `records of ${names.length} partitions, each with approval`
 
+/** Replaces the word `zookeeper` for the screen and JUnit of a KRaft cluster, but not within an id such as a run's. */
+const renameForKraft = (report: DrillReport): DrillReport => {
+  const rename = (text: string, word = 'controllers') => text.replaceAll(/(?<![\w-])zookeeper(?![\w-])/g, word)
+  const { expected, first, got, right } = report.diagnosis
+  return {
+    ...report,
+    scenario: rename(report.scenario, 'quorum'),
+    diagnosis: { expected: rename(expected), first: rename(first), got: rename(got), right },
+    problems: report.problems.map((each) => rename(each)),
+  }
+}
+
 /**
  * Formats the result of a drill. `kept` says whether the recovery's journal still exists, so that commands can show it.
  */
 const formatDrillReport = (
   report: DrillReport,
-  { kept, isKraft }: { readonly kept: boolean; readonly isKraft: boolean },
+  { kept }: { readonly kept: boolean },
   style: TextStyle,
   { columns, selection }: AdviceLayout,
 ): readonly string[] => {
   const { ledger, diagnosis, outcome, assessment, rtoSeconds, incidentTime } = report
-  // The scenario for a lost quorum is named `zookeeper`, also with KRaft. Use a better word on the screen, but not in
-  // the JSON.
-  const rename = (text: string, word = 'controllers') => (isKraft ? text.replaceAll(/\bzookeeper\b/g, word) : text)
   const unread = Object.keys(ledger.unread).length
   const atFirst = diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`
   const expected =
@@ -139,11 +149,7 @@ const formatDrillReport = (
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
     [
       'Diagnosis',
-      rename(
-        diagnosis.right
-          ? `right: ${diagnosis.got}${atFirst}`
-          : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
-      ),
+      diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
     ],
     ['Recovery', `${outcome}${expected}${rto}`],
     ['Written', `${ledger.acknowledged} acknowledged, ${score}`],
@@ -158,8 +164,7 @@ const formatDrillReport = (
     kept && ['Report', kdr('runs', 'report', report.run)],
   ])
 
-  const shown = { scenario: rename(report.scenario, 'quorum'), problems: report.problems.map((each) => rename(each)) }
-  return formatDrillResult({ ...report, ...shown }, spellCommands(rows, selection), style, columns)
+  return formatDrillResult(report, spellCommands(rows, selection), style, columns)
 }
 
 /** Runs the drill on the opened cluster, then prints and saves its result. */
@@ -218,10 +223,13 @@ const runDrillOn = async (
   session.close()
 
   // The cluster has a `store` only if the journal is temporary, and `coordination` only if it has ZooKeeper.
-  const view = { kept: drillCluster.store === null, isKraft: drillCluster.world.ports.coordination === null }
-  if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, view, session.style, terminal))
+  const view = { kept: drillCluster.store === null }
+  const { lines } = readRunSummary(deps.store, report.run)
+  const phases = report.phases.map(({ name, seconds }) => ({ name: getPhaseTitle(name, lines), seconds }))
+  const shown = { ...(ports.coordination === null ? renameForKraft(report) : report), phases }
+  if (terminal.format === 'text') printLines(terminal, formatDrillReport(shown, view, session.style, terminal))
   else terminal.json(report)
-  writeDrillJunit(invocation, report)
+  writeDrillJunit(invocation, shown)
   await recordDrillResult(invocation, drillCluster, report, operations.localState.clock.now())
   if (report.result === 'PASS') return 'ok'
   return report.outcome === 'unknown' ? 'unknown' : 'failed'
@@ -245,15 +253,15 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   const scenarioFaults = listScenarioFaults(scenario)
   // The value is true if --fault was given without a name.
   if (namedFault === true) {
-    terminal.out(`Faults that lead to ${scenario.id}:`, ...formatFaultList(scenarioFaults))
+    terminal.out(`Faults that lead to ${args[0]}:`, ...formatFaultList(scenarioFaults))
     return 'ok'
   }
 
   // Reject a fault that leads to another scenario, before a cluster is started.
   if (namedFault !== undefined && !scenarioFaults.includes(namedFault))
     throw usageError(
-      `${namedFault} does not lead to ${scenario.id}`,
-      `faults that fit ${scenario.id}: ${scenarioFaults.join(', ')}`,
+      `${namedFault} does not lead to ${args[0]}`,
+      `faults that fit ${args[0]}: ${scenarioFaults.join(', ')}`,
     )
 
   if (namedFault !== undefined) requireLossGrant(invocation, scenario, namedFault)
@@ -346,8 +354,8 @@ const requirePossibleFault = (fault: Fault, scenario: Scenario, drillCluster: Dr
   throw usageError(
     `${fault} ${why} ${name} (${ports.platform.kind})`,
     possible.length === 0
-      ? `no fault of ${scenario.id} is possible there`
-      : `faults of ${scenario.id} that are possible there: ${possible.join(', ')}`,
+      ? 'no fault of this scenario is possible there'
+      : `faults of this scenario that are possible there: ${possible.join(', ')}`,
     'not-on-this-platform',
   )
 }

@@ -55,7 +55,7 @@ const readRequest = async (
     throw usageError('--workers needs --in-cluster', 'add --in-cluster, or leave out --workers')
   if (name !== undefined && scenario.subject !== 'topic')
     throw usageError(
-      `${scenario.id} takes no name, but got ${name}`,
+      `${args[0]} takes no name, but got ${name}`,
       adviseOnNamespace(invocation.argv, name) ?? adviseOnStrayName(scenario, name),
     )
   // A scenario with a `subject` recovers one topic or group from the backup store, and needs no platform.

@@ -38,10 +38,9 @@ export const recoverOrExplain = async (request: RecoverRequest, ports: Operation
   try {
     if (world.settings.platform.kind === 'none' && scenario.subject === undefined) {
       const broker = typeof choices.broker === 'number' ? ['--broker', choices.broker] : []
-      throw noPlatformError(
-        world.name,
-        advise`${kdrNext('show', scenario.id, ...broker)} prints the steps to do by hand`,
-      )
+      // Without a survey, kdr does not know the kind of the quorum. `quorum` names the recovery of both kinds.
+      const name = scenario.aliases?.includes('quorum') ? 'quorum' : scenario.id
+      throw noPlatformError(world.name, advise`${kdrNext('show', name, ...broker)} prints the steps to do by hand`)
     }
     return (await recover(request, onOpenWorld(ports, world))).exit
   } finally {

@@ -1,7 +1,9 @@
 // kdr runs list: lists the runs of this machine, and those that colleagues have shared through the backup store, newest
 // first.
+
 import { describeTeamLock } from '../../../backup/runs/team-lock.ts'
 import type { ExitName } from '../../../errors.ts'
+import { nameRunScenario } from '../../../model/quorum-names.ts'
 import { ABANDON_RUNBOOK_ID } from '../../../model/run-id.ts'
 import {
   acceptsResume,
@@ -94,7 +96,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const rows = runs.map((summary) => [
     shortenRunId(summary.run),
     summary.started?.at.slice(0, 16).replace('T', ' ') ?? '?',
-    summary.started?.scenario ?? '?',
+    summary.started === null ? '?' : nameRunScenario(summary.started),
     summary.started?.cluster ?? '?',
     formatRto(summary),
     formatRunResult(summary),

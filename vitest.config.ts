@@ -23,7 +23,7 @@ const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRu
 
 /** These files replace modules or their exports. Only Vite's loader supports that. */
 const RELOADING_FILES = [
-  'test/simulated/restore/{planted-mistakes,restore-releases}.test.ts',
+  'test/simulated/restore/{planted-mistakes,restore-libraries,restore-releases}.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
 ]
 

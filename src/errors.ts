@@ -76,6 +76,18 @@ export class TransientError extends KdrError {
   }
 }
 
+/**
+ * A native library does not load on this machine. This is no KdrError, because readers of records take those for
+ * damage: a backup would skip the records, and a verification would call the archive corrupt.
+ */
+export class MissingLibraryError extends Error {
+  override readonly name = 'MissingLibraryError'
+  readonly code: ErrorCode = 'library-missing'
+  readonly hint =
+    'install kdr on this machine with npm, without --omit=optional. ' +
+    'A copy from another machine works only with the same operating system, processor type and C library'
+}
+
 /** Builds the error for a mistake in the command line or in a file that the operator wrote. Its exit code is 2. */
 export const usageError = (message: Message, hint: Message, code: ErrorCode = 'usage'): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint })

@@ -10,7 +10,16 @@ import { SourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets, type Redactor, UNAMBIGUOUS_SECRET_CHARS } from '../engine/redact.ts'
-import { EXIT_CODES, type ExitName, errorLines, errorText, hasCode, KdrError, usageError } from '../errors.ts'
+import {
+  EXIT_CODES,
+  type ExitName,
+  errorLines,
+  errorText,
+  hasCode,
+  KdrError,
+  MissingLibraryError,
+  usageError,
+} from '../errors.ts'
 import { advise, kdr, listTextParts, type Message, spellCommands, spellParts } from '../model/advice.ts'
 import { escapeControlChars } from '../model/escaping.ts'
 import { type CommandSelection, spellCommand } from '../model/kdr-command.ts'
@@ -262,7 +271,7 @@ const BUG_HINT = 'this is a bug in kdr: run again with -v for the stack'
 
 /** Returns the hint for an error. An error of the operating system or a timeout is not a bug in kdr. */
 const getErrorHint = (error: unknown): Message | null => {
-  if (error instanceof KdrError) return error.hint ?? null
+  if (error instanceof KdrError || error instanceof MissingLibraryError) return error.hint ?? null
   if (!(error instanceof Error)) return BUG_HINT
   if (error.name === 'TimeoutError')
     return advise`run the command again; if it fails again, ${kdr('diagnose')} shows what does not answer`
@@ -302,7 +311,7 @@ const formatErrorHint = (
 export const printError = (terminal: Terminal, error: unknown, wrapText = keepOneLine): number => {
   const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
-  const code = error instanceof KdrError ? error.code : 'internal'
+  const code = error instanceof KdrError || error instanceof MissingLibraryError ? error.code : 'internal'
   const hint = getErrorHint(error)
   if (terminal.format === 'json' || terminal.format === 'ndjson') {
     terminal.err(

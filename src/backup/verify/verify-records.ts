@@ -2,7 +2,7 @@
 // contents. Checksums only prove that the archive has not changed; this also proves that kdr wrote it correctly.
 
 import { pushToGroup, sumBy } from '../../collections.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, KdrError, MissingLibraryError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, getRecordTimeRange } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -104,6 +104,7 @@ const decodeOrReport = (scan: PartitionScan, batch: BatchView, where: string): r
   try {
     return decodeRecords(batch)
   } catch (error) {
+    if (error instanceof MissingLibraryError) throw error
     scan.report(`kdr cannot decode the batch at offset ${batch.baseOffset}: ${errorMessage(error)}`, where)
     return []
   }

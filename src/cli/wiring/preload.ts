@@ -4,7 +4,7 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import nodeModule from 'node:module'
 import { crc32c } from '../../model/batches/batch.ts'
-import { loadAllCodecs } from '../../model/batches/compression.ts'
+import { findMissingLibraries } from '../../model/batches/native-libraries.ts'
 
 type PartImport = () => Promise<unknown>
 /**
@@ -64,9 +64,10 @@ let isPreloaded = false
 
 /** Loads the native libraries and all parts of the bundle. Calling it again does no harm. */
 export const preloadAllModules = async (): Promise<void> => {
-  // This call has no other purpose than to load the native library.
+  // Every run needs checksums, so this call throws if their library is missing.
   crc32c(new Uint8Array())
-  loadAllCodecs()
+  // A missing codec stops only a run that needs it.
+  findMissingLibraries()
   const parts = (globalThis as BundleGlobals).kdrParts
   if (parts === undefined || isPreloaded) return
   if (registerHooks === undefined) await importAllParts(parts)

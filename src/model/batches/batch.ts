@@ -1,8 +1,8 @@
 // Reads the header of a record batch (magic 2) as Kafka stores and sends it, and computes its checksum. The records are
 // not decoded. Copying whole batches makes a backup fast and exact to the byte.
-import { createRequire } from 'node:module'
 import { KdrError } from '../../errors.ts'
 import { MAX_INSTANT } from '../../units.ts'
+import { loadNativeLibrary } from './native-libraries.ts'
 
 type NativeCrc = Readonly<Record<'crc32' | 'crc32c', (bytes: Uint8Array, before?: number) => number>>
 
@@ -17,7 +17,7 @@ let nativeCrc: NativeCrc | undefined
  * would take longer than everything else that kdr does to a batch, and zlib takes twice as long.
  */
 const loadNativeCrc = (): NativeCrc => {
-  nativeCrc ??= createRequire(import.meta.url)('@node-rs/crc32') as NativeCrc
+  nativeCrc ??= loadNativeLibrary('@node-rs/crc32') as NativeCrc
   return nativeCrc
 }
 

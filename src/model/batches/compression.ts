@@ -1,10 +1,10 @@
 // Compresses and decompresses the records of a batch, with Kafka's four codecs. Only gzip is always part of Node; the
 // others are loaded on first use. A few bytes may claim to contain gigabytes, so the output is limited. If the format
 // has a length, kdr checks it before it allocates any memory.
-import { createRequire } from 'node:module'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { KIB, MIB } from '../../units.ts'
+import { loadNativeLibrary } from './native-libraries.ts'
 import { computeZstdMaxSize, loadZstd } from './zstd.ts'
 
 /** In snappy, 3 bytes can copy 64 bytes: blocks never expand more than this. */
@@ -159,7 +159,7 @@ const wrapXerial = (data: Buffer, compressBlock: BufferTransform): Buffer => {
 }
 
 const loadSnappy = (): BatchCodec => {
-  const snappy = createRequire(import.meta.url)('snappy') as {
+  const snappy = loadNativeLibrary('snappy') as {
     uncompressSync: BufferTransform
     compressSync: BufferTransform
   }
@@ -176,7 +176,7 @@ const loadSnappy = (): BatchCodec => {
 }
 
 const loadLz4 = (): BatchCodec => {
-  const lz4 = createRequire(import.meta.url)('lz4-napi') as {
+  const lz4 = loadNativeLibrary('lz4-napi') as {
     decompressFrameSync: BufferTransform
     compressFrameSync: BufferTransform
   }
@@ -267,15 +267,9 @@ export const estimateExpandedBytes = (codec: number, data: Buffer, from: number,
   }
 }
 
-/** Loads the libraries of all codecs now, instead of on first use. */
-export const loadAllCodecs = (): void => {
-  for (const codec of Object.keys(CODEC_LOADERS)) {
-    try {
-      getCodec(Number(codec))
-    } catch {
-      // A library may have no binary for this platform. Only a run that needs the codec fails, at its first use.
-    }
-  }
+/** Loads the library of a codec now, instead of on first use. Throws `codec-unknown` or MissingLibraryError. */
+export const loadCodec = (codec: number): void => {
+  if (codec !== 0) getCodec(codec)
 }
 
 /** Compresses the records of a batch. Throws `codec-unknown`. */

@@ -39,6 +39,7 @@ export const patchForProduce = (
 // Filler batches consist of empty records. kdr fills a new partition with them up to the offset at which the backup's
 // records begin, and deletes them before it loads those. So every restored record gets its old offset.
 
+export const FILLER_CODEC = CODEC_ZSTD
 /** Timestamp limits do not apply to records without a timestamp. */
 const NO_TIMESTAMP = -1
 /** Attributes, timestamp delta, null key, null value, no headers. */
@@ -52,7 +53,7 @@ export const buildFillerBatch = (count: number): Buffer => {
     writer.number(length).zero().zero().number(delta).bytes(null).bytes(null).zero()
   }
   return buildRecordBatch({
-    codec: CODEC_ZSTD,
+    codec: FILLER_CODEC,
     count,
     firstTimestamp: NO_TIMESTAMP,
     maxTimestamp: NO_TIMESTAMP,

@@ -1,8 +1,8 @@
 // The zstd library, for batches and for segments. kdr does not use Node's own zstd: it exists only since Node 22.15,
 // and that of Node 24.16 drops a second frame and accepts a truncated one, both without an error.
 // The library cannot stop at a size, so call `computeZstdMaxSize` before it decodes.
-import { createRequire } from 'node:module'
 import { KIB } from '../../units.ts'
+import { loadNativeLibrary } from './native-libraries.ts'
 
 type ZstdPackage = typeof import('@toondepauw/node-zstd')
 
@@ -10,7 +10,7 @@ type ZstdPackage = typeof import('@toondepauw/node-zstd')
 const ZSTD_LEVEL = 3
 
 const openZstd = () => {
-  const { Decoder, Encoder } = createRequire(import.meta.url)('@toondepauw/node-zstd') as ZstdPackage
+  const { Decoder, Encoder } = loadNativeLibrary('@toondepauw/node-zstd') as ZstdPackage
   return { decoder: new Decoder(), encoder: new Encoder(ZSTD_LEVEL) }
 }
 

@@ -73,6 +73,7 @@ import {
   listEarlierLoadShortfalls,
 } from './earlier-restores.ts'
 import { describeTargetLimits, fitSizeLimits, fitToTarget } from './fit-target.ts'
+import { refuseMissingLibrary } from './libraries.ts'
 import { precheckChosenTopics, precheckReplacedTopics } from './precheck.ts'
 import { refuseRegistryTopic, restoresSchemas } from './schemas.ts'
 import { listExcludedRecords } from './topics-without-records.ts'
@@ -114,6 +115,8 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
           hint: 'to restore what it has, run the command again with --lossy',
         }
       if (options.toTime !== null && Number.isNaN(options.toTime)) return { blocked: '--to-time is not a valid time' }
+      const missingLibrary = await refuseMissingLibrary(world, chain, options, signal)
+      if (missingLibrary !== null) return missingLibrary
 
       // Read the backup's records in advance to find damage, unless a --topic pattern matches no topic. The next step
       // refuses that, and reading would only delay the error.

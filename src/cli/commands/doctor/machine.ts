@@ -7,6 +7,7 @@ import { compact } from '../../../collections.ts'
 import { resolveStateDir } from '../../../config/load.ts'
 import { errorMessage } from '../../../errors.ts'
 import { advise, asNext, kdr, type Message } from '../../../model/advice.ts'
+import { findMissingLibraries, NATIVE_PACKAGES } from '../../../model/batches/native-libraries.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../../model/evidence.ts'
 import { formatBytes, GIB } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
@@ -54,6 +55,8 @@ export const defineDoctorCheck = (id: string, title: string, need: 'required' | 
   return { fail, unknown, pass, passIf, skip }
 }
 
+export type DoctorCheck = ReturnType<typeof defineDoctorCheck>
+
 /**
  * The measured memory of a lab, with some reserve: heaps, metaspace and page cache of three brokers and three ZooKeeper
  * servers or controllers.
@@ -71,6 +74,15 @@ const checkNodeJsVersion = (): DoctorFinding => {
     `Node ${process.versions.node}`,
     fix,
   )
+}
+
+const checkNativeLibraries = (): DoctorFinding => {
+  const check = defineDoctorCheck('libraries', 'Libraries for compression and checksums', 'required')
+  const platform = `${process.platform} on ${process.arch}`
+  const missing = findMissingLibraries()
+  return missing[0] === undefined
+    ? check.pass(toEvidence(NATIVE_PACKAGES.length, 'package'), `all ${NATIVE_PACKAGES.length} load (${platform})`)
+    : check.fail(`${missing.map(errorMessage).join('; ')} (${platform})`, missing[0].hint)
 }
 
 const findExistingAncestor = (path: string): string =>
@@ -178,6 +190,7 @@ const checkLoopbackPorts = async (): Promise<DoctorFinding> => {
 
 export const checkLocalMachine = async (invocation: Invocation): Promise<readonly DoctorFinding[]> => [
   checkNodeJsVersion(),
+  checkNativeLibraries(),
   checkConfigLoads(invocation),
   ...(await checkStateFolder(invocation.env)),
   ...(await checkLabTools(invocation.env)),

@@ -1,0 +1,47 @@
+// Finds out, before a restore changes anything, whether it needs a compression library that this machine lacks. A
+// restore that needs none of the missing ones goes ahead.
+
+import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
+import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
+import { readStoredSegment } from '../../backup/restore/stored-partitions.ts'
+import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import { MissingLibraryError } from '../../errors.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { loadCodec } from '../../model/batches/compression.ts'
+import { findMissingLibraries } from '../../model/batches/native-libraries.ts'
+import { FILLER_CODEC } from '../../model/batches/rewrite.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { indexStoredPartitions, restoresData } from './context.ts'
+
+/** Loads every codec of the selected topics. No manifest lists the producers' codecs, so this reads all records. */
+const loadCodecsOfBackup = async (chain: RestoreChain, options: RestoreOptions, signal: AbortSignal) => {
+  const metadata = await chain.archives.at(-1)?.metadata(signal)
+  const topics = selectTopicsToRestore(metadata?.topics ?? [], options).topics.map(({ source }) => source.name)
+  const partitions = [...indexStoredPartitions(chain, topics).values()]
+  if (options.offsets !== 'mapped' && partitions.some(({ first }) => first > 0n)) loadCodec(FILLER_CODEC)
+  for (const { segments } of partitions)
+    for (const segment of segments)
+      await withBorrowedBuffer(readStoredSegment(segment, signal), (bytes) => {
+        for (const { codec } of walkBatches(bytes)) loadCodec(codec)
+      })
+}
+
+/** Returns the refusal of a restore that needs a missing library, or null. Throws the errors of reading the backup. */
+export const refuseMissingLibrary = async (
+  { reportProgress }: Pick<ReadWorld, 'reportProgress'>,
+  chain: RestoreChain,
+  options: RestoreOptions,
+  signal: AbortSignal,
+): Promise<{ readonly blocked: string; readonly hint: string } | null> => {
+  const [missing] = restoresData({ options }) ? findMissingLibraries() : []
+  if (missing === undefined) return null
+
+  reportProgress({ detail: `${missing.message}. Reading the backup, to see whether this restore needs it` })
+  try {
+    await loadCodecsOfBackup(chain, options, signal)
+    return null
+  } catch (error) {
+    if (error instanceof MissingLibraryError) return { blocked: error.message, hint: error.hint }
+    throw error
+  }
+}

@@ -439,7 +439,7 @@ export const describeAcls = (kafka: LabVersion): void => {
           /AlterConfigs, Create, Describe, DescribeConfigs, Read, Write on topic dr\.kept; Read on group kept-group/,
         )
         expect((await admin.topics(['dr.kept'], newDeadline())).topics).toEqual([])
-        const commands = hint.replace(/^an administrator can grant them with: /, '')
+        const commands = hint.replace(/^ask an administrator to run this: /, '')
         const result = spawnSync('sh', ['-c', commands], { encoding: 'utf8' })
         expect(result.status, `${commands}: ${result.stderr}`).toBe(0)
         await waitUntil('the rights are everywhere', async () =>

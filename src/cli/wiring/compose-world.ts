@@ -101,15 +101,17 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
   const commandConfig = clientInputs?.librdkafka === true ? JAVA_CLIENT_PROPERTIES : file
   if (tls === null && sasl === null) return commands
   const bootstrapPorts = new Set(bootstrap.flatMap(findPorts))
+  const usesOtherPort = (command: string): boolean =>
+    bootstrapPorts.size > 0 && !findPorts(command).some((port) => bootstrapPorts.has(port))
+  const hasOwnLogin = (): boolean => commands.hasKafkaLogin?.() === true
   const kafka: PlatformCommands['kafka'] = (tool, args, input, node) => {
     const option = findLoginOption(tool, args)
     const withoutLogin = commands.kafka(tool, args, input, node)
-    const usesOtherPort = bootstrapPorts.size > 0 && !findPorts(withoutLogin).some((port) => bootstrapPorts.has(port))
-    return usesOtherPort || option === null || commands.hasKafkaLogin?.() === true
+    return usesOtherPort(withoutLogin) || option === null || hasOwnLogin()
       ? withoutLogin
       : commands.kafka(tool, [option, commandConfig, ...args], input, node)
   }
-  return { ...commands, kafka }
+  return { ...commands, kafka, hasKafkaLogin: () => hasOwnLogin() || !usesOtherPort(commands.kafka('kafka-acls', [])) }
 }
 
 /** Names Kafka's TLS settings for error messages, as they are spelt where the operator has written them. */

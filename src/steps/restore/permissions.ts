@@ -5,11 +5,13 @@
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { describeBorrowedParts } from '../../backup/moment/describe.ts'
 import {
-  buildKafkaAclsArgs,
+  adviseOnGrants,
   describeAclGrant,
   findPermissionGaps,
   groupIntoAclGrants,
+  listRestorePermissions,
   type RequiredPermission,
+  type TopicWork,
 } from '../../backup/restore/permissions.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
@@ -24,7 +26,6 @@ import {
   type WriteStepSpec,
 } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { adviseLogin, isSharedPrincipal } from '../../model/acl-advice.ts'
 import { findLack } from '../../model/capabilities.ts'
 import {
   type AccessAndGroups,
@@ -41,7 +42,6 @@ import {
 import { omitFenceAcls } from '../../model/fence-acls.ts'
 import { type Known, mapKnown } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -312,12 +312,12 @@ const needsConfigChange = (
 ): boolean => Object.keys(diffTopicConfigs(current, desired, removable)).length > 0
 
 /** Returns the permissions that kdr needs on one topic for the work that is left. */
-const listTopicNeeds = (
+const findTopicWork = (
   restore: RestoreContext,
   now: Survey,
   topic: TopicRestorePlan,
   partitions: readonly PartitionRestorePlan[],
-) => {
+): TopicWork => {
   const exists = topicExists(now, topic)
   const isReplaced = needsReplacement(now, topic)
   const startsEmpty = (plan: PartitionRestorePlan) => isReplaced || findTargetExtent(now, plan) === null
@@ -338,23 +338,21 @@ const listTopicNeeds = (
     settings === null ||
     needsConfigChange(settings, topic.final, listRemovedConfigs(restore, topic)) ||
     (loadsRecords && needsConfigChange(settings, topic.load, []))
-  const need = (operation: string): RequiredPermission => ({ resource: 'TOPIC', name: topic.target, operation })
 
-  return compact([
-    need('DESCRIBE'),
-    need('DESCRIBE_CONFIGS'),
-    (!exists || isReplaced) && { ...need('CREATE'), orOnCluster: true as const },
-    ((exists && isReplaced) || writesFiller) && need('DELETE'),
-    (loadsRecords || writesFiller) && need('WRITE'),
-    partitions.some(({ records }) => records > 0) && need('READ'),
-    changesSettings && need('ALTER_CONFIGS'),
-  ])
+  return {
+    name: topic.target,
+    creates: !exists || isReplaced,
+    deletes: (exists && isReplaced) || writesFiller,
+    writes: loadsRecords || writesFiller,
+    reads: partitions.some(({ records }) => records > 0),
+    changesSettings,
+  }
 }
 
-const listAllTopicNeeds = (restore: RestoreContext, now: Survey): readonly RequiredPermission[] => {
+const listTopicWork = (restore: RestoreContext, now: Survey): readonly TopicWork[] => {
   const { topics, partitions } = restore.plan.value()
   const byTopic = groupBy(partitions, ({ target }) => target)
-  return topics.flatMap((topic) => listTopicNeeds(restore, now, topic, byTopic.get(topic.target) ?? []))
+  return topics.map((topic) => findTopicWork(restore, now, topic, byTopic.get(topic.target) ?? []))
 }
 
 const listGroupsToRestore = (restore: RestoreContext, { groups }: BackupMetadata): readonly string[] => {
@@ -410,20 +408,16 @@ const validateTopicCreation = async (
 const explainMissingPermissions = (
   missing: readonly RequiredPermission[],
   principal: string | null,
-  commands: PlatformCommands,
+  { platform }: ReadWorld,
   { target }: Survey,
 ): StepResolution<never> => {
   const grants = groupIntoAclGrants(missing)
-  const grantCommands = grants.map((grant) =>
-    commands.kafka('kafka-acls', buildKafkaAclsArgs(grant, principal ?? 'User:<kdr>')),
-  )
+  const { text, commands } = adviseOnGrants(grants, principal, platform, target.platform)
   const subject = principal === null ? 'kdr' : `kdr (${principal})`
 
   return {
     blocked: `${subject} lacks permissions that this restore needs: ${grants.map(describeAclGrant).join('; ')}`,
-    hint: isSharedPrincipal(principal)
-      ? adviseLogin(target.platform)
-      : `an administrator can grant them with: ${grantCommands.join(' && ')}`,
+    hint: commands.length === 0 ? text : `${text} ${commands.join(' && ')}`,
   }
 }
 
@@ -463,16 +457,14 @@ const resolvePermissions = async (
   const topics = restore.plan.value().topics.map(({ target }) => target)
   const authorized = await world.backup.authorizedOperations(topics, groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
-  const onCluster = (operation: string): RequiredPermission => ({ resource: 'CLUSTER', name: '', operation })
 
-  const needs = compact([
-    ...listAllTopicNeeds(restore, now),
-    // kdr needs this permission to see every group; a group that it may not see would count as missing.
-    groups.length > 0 && !getAccessPart(now, 'groups').known && onCluster('DESCRIBE'),
-    ...groups.map((name): RequiredPermission => ({ resource: 'GROUP', name, operation: 'READ' })),
-    isAnyMissing(getAccessPart(now, 'acls'), acls) && onCluster('ALTER'),
-    isAnyMissing(getAccessPart(now, 'quotas'), quotas) && onCluster('ALTER_CONFIGS'),
-  ])
+  const needs = listRestorePermissions({
+    topics: listTopicWork(restore, now),
+    groups,
+    listsGroups: groups.length > 0 && !getAccessPart(now, 'groups').known,
+    createsAcls: isAnyMissing(getAccessPart(now, 'acls'), acls),
+    setsQuotas: isAnyMissing(getAccessPart(now, 'quotas'), quotas),
+  })
 
   const gaps = findPermissionGaps(authorized, needs)
   // A refused creation also shows a missing permission, even if the brokers have not reported it.
@@ -484,7 +476,7 @@ const resolvePermissions = async (
     ...gaps.missing,
     ...unauthorizedCreations.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
   ]
-  if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world.platform.commands, now)
+  if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world, now)
 
   // A topic is hidden from kdr if Kafka says that it exists, although the survey does not have it.
   const hidden = [...refused].find(([, text]) => TOPIC_EXISTS_PATTERN.test(text))

@@ -2,6 +2,7 @@
 // its command.
 import { describe, expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../../src/adapters/simulated/cluster.ts'
+import { withCommandConfig } from '../../../src/cli/wiring/compose-world.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { unknown } from '../../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../../src/ports/kafka-backup.ts'
@@ -102,6 +103,20 @@ describe('a restore whose principal lacks a permission', () => {
     expect(result.why).toContain(`kdr (User:kdr) lacks permissions that this restore needs: ${words}`)
     expect(result.hint).toContain(`--add --allow-principal User:kdr ${command}`)
     expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
+  })
+
+  it("prints the commands with an administrator's login file instead of kdr's own", async () => {
+    const { store, name } = await backedUp()
+    const target = openSimulation({ topics: [], rights: { may: without('WRITE TOPIC people') } })
+    const deps = asPrincipal('User:kdr', composeRestore(target, store, { name }).deps)
+    const sasl = { mechanism: 'plain', username: 'kdr', password: 'x' } as const
+    const login = { tls: null, sasl, bootstrap: [], commandConfig: 'kdr.properties' }
+    const platform = { ...deps.ports.platform, commands: withCommandConfig(deps.ports.platform.commands, login) }
+
+    const { hint } = await executeRun({ ...deps, ports: { ...deps.ports, platform } })
+
+    expect(hint).toContain('--command-config admin.properties --add --allow-principal User:kdr')
+    expect(hint).not.toContain('kdr.properties')
   })
 
   it("is refused if it may not alter the cluster's ACLs and quotas", async () => {

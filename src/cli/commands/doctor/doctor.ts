@@ -18,7 +18,7 @@ import { checkDeploymentData } from './deployment-data.ts'
 import { toRebuildLoginFindings } from './login.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkOutageAccess, OUTAGE_CHECK_IDS } from './outage.ts'
-import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
+import { checkBackupAcls, checkJobPermissions, checkRestoreAcls } from './permissions.ts'
 import { checkBackupStore } from './store.ts'
 import { blameUnreachableBrokers } from './unreachable.ts'
 
@@ -47,6 +47,7 @@ const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> =>
         ...(await checkOutageAccess(world, survey, signal)),
         ...checkDeploymentData(world.settings.rebuild?.deployment ?? [], survey),
         await checkBackupAcls(world, signal),
+        await checkRestoreAcls(world, survey, signal),
         ...(await checkJobPermissions(invocation, world)),
         ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
         ...(await checkRebuildPlan(world, survey, signal)),
@@ -118,11 +119,16 @@ export const printDoctorReport = (
   ])
 
   const lossText = lacks.length > 0 && `A complete loss could not be recovered as planned: ${lacks.join(', and ')}.`
-  const accessText = lossText
+  const mayNotRestore = findings.some((each) => each.id === 'restore-rights' && isFailedOrUnknown(each))
+  const restoreText = mayNotRestore && 'With this login, a restore may be refused. See: Permissions for a restore.'
+  const fullAccessText = lossText
     ? `kdr has the access that it needs to ${cluster}.`
     : `${subject} has everything it needs.`
+  const accessText = mayNotRestore ? `kdr can diagnose and repair ${cluster}.` : fullAccessText
   const outageText = `${subject} may fail while all brokers are down. See: ${outageWarnings.map(({ title }) => title).join(', ')}.`
-  const clusterReadyText = compact([outageWarnings.length > 0 ? outageText : accessText, lossText]).join(' ')
+  const clusterReadyText = compact([outageWarnings.length > 0 ? outageText : accessText, restoreText, lossText]).join(
+    ' ',
+  )
   const readyText = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : clusterReadyText
   const verdict =
     failedRequired.length === 0

@@ -1,30 +1,40 @@
-// The checks of `kdr doctor` for kdr's permissions: the Kafka ACLs for a recovery and for a backup, and the Kubernetes
-// roles for a recovery and for running Jobs.
+// The checks of `kdr doctor` for kdr's permissions: the Kafka ACLs for a repair, a backup and a restore, and the
+// Kubernetes roles for a recovery and for running Jobs.
 //
 // A canary topic is a temporary topic with which kdr tests that records can be written and read.
-import { compact, groupBy } from '../../../collections.ts'
+import { isUserTopic } from '../../../backup/resets/states.ts'
+import {
+  type AclGrant,
+  adviseOnGrants,
+  describeAclGrant,
+  findPermissionGaps,
+  groupIntoAclGrants,
+  listRestorePermissions,
+  type RequiredPermission,
+} from '../../../backup/restore/permissions.ts'
+import { compact, groupBy, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
-import { adviseLogin, isSharedPrincipal } from '../../../model/acl-advice.ts'
+import { isSharedPrincipal } from '../../../model/acl-advice.ts'
 import { advise, kdr, kdrNext, type Message } from '../../../model/advice.ts'
 import { isManagedService } from '../../../model/capabilities.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
 import { toEvidence } from '../../../model/evidence.ts'
+import { nameCommand } from '../../../model/kdr-command.ts'
 import { isKnownFalse, type Known, valueOrSafeChoice } from '../../../model/known.ts'
 import { formatKubectlAt } from '../../../model/location.ts'
 import type { Survey } from '../../../model/survey.ts'
 import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../../operations/permissions.ts'
 import type { World } from '../../../operations/world.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../../ports/kafka.ts'
-import type { AclOperations, AuthorizedOperations } from '../../../ports/kafka-backup.ts'
-import type { PlatformCommands } from '../../../ports/platform.ts'
+import type { AuthorizedOperations } from '../../../ports/kafka-backup.ts'
 import type { RegistrySurveySettings } from '../../../survey/requests.ts'
+import { plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { BACKUP_SERVICE_ACCOUNT, KDR_POD_RESOURCES } from '../../jobs/job-spec.ts'
 import { choosePodPolicy, describePodPolicy } from '../../jobs/pod-policy.ts'
-import { withCommandConfig } from '../../wiring/compose-world.ts'
 import { openClusterJobRunner } from '../../wiring/world.ts'
-import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
+import { type DoctorCheck, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 /**
  * The resource that an ACL is on. `own` means the topics that kdr creates and deletes itself, to check that records can
@@ -125,24 +135,26 @@ const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly Requir
   )
 }
 
-/** Whether kdr has the permission on all resources that need it. Returns null if the brokers gave no answer. */
-const hasAcl = (
-  authorized: AuthorizedOperations,
-  [operation, on]: RequiredAcl,
-  { topic, group }: RegistryAclTargets,
-): boolean | null => {
-  const has = (answer: { readonly known: boolean; readonly value?: AclOperations } | undefined) =>
-    answer?.known === true ? answer.value?.has(operation) === true : null
-  if (on === 'cluster') return has(authorized.cluster)
-  if (on === 'group') return has(authorized.groups.get(group))
+const RESOURCE_BY_SCOPE = {
+  cluster: 'CLUSTER',
+  topics: 'TOPIC',
+  own: 'TOPIC',
+  schemas: 'TOPIC',
+  group: 'GROUP',
+} as const
 
-  const topicsByScope = { own: [SAMPLE_CANARY_TOPIC], schemas: [topic], topics: [...authorized.topics.keys()] }
-  const answers = topicsByScope[on].map((name) => has(authorized.topics.get(name)))
-  // In Kafka, CREATE on the cluster allows creating any topic.
-  if (operation === 'CREATE' && has(authorized.cluster) === true) return true
-  if (answers.includes(false)) return false
-  return answers.includes(null) ? null : true
-}
+/** Lists the permission once for each resource in its scope. */
+const expandAcl = (
+  [operation, on]: RequiredAcl,
+  topics: readonly string[],
+  { topic, group }: RegistryAclTargets,
+): readonly RequiredPermission[] =>
+  ({ cluster: [''], topics, own: [SAMPLE_CANARY_TOPIC], schemas: [topic], group: [group] })[on].map((name) => ({
+    resource: RESOURCE_BY_SCOPE[on],
+    name,
+    operation,
+    ...(operation === 'CREATE' && { orOnCluster: true }),
+  }))
 
 const groupByScope = (acls: readonly RequiredAcl[]) =>
   [...groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({
@@ -163,36 +175,36 @@ const formatAcls = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclT
     .join('; ')
 }
 
-/** Spells an operation as kafka-acls takes it: `AlterConfigs` for ALTER_CONFIGS. */
-const toAclOperationArg = (operation: string): string =>
-  operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
-
-/** Returns the kafka-acls commands that grant these ACLs, one for each resource. */
-const formatGrantCommands = (
-  acls: readonly RequiredAcl[],
-  { topic, group }: RegistryAclTargets,
-  principal: string,
-  commands: PlatformCommands,
-): string[] => {
-  const scopes = {
-    cluster: ['--cluster'],
-    topics: ['--topic', '*'],
-    own: ['--topic', CANARY_TOPIC_PREFIX, '--resource-pattern-type', 'prefixed'],
-    schemas: ['--topic', topic],
-    group: ['--group', group],
-  }
-  return groupByScope(acls).map(({ scope, operations }) => {
-    const allowed = operations.flatMap((operation) => ['--operation', toAclOperationArg(operation)])
-    return commands.kafka('kafka-acls', ['--add', '--allow-principal', principal, ...allowed, ...scopes[scope]])
-  })
+const toAclGrants = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets): readonly AclGrant[] => {
+  const names = { cluster: '', topics: '*', own: CANARY_TOPIC_PREFIX, schemas: topic, group }
+  return groupByScope(acls).map(({ scope, operations }) => ({
+    resource: RESOURCE_BY_SCOPE[scope],
+    names: [names[scope]],
+    operations,
+    ...(scope === 'own' && { isPrefixed: true }),
+  }))
 }
 
-const ADMIN_CLIENT_PROPERTIES = 'admin.properties'
-
-const formatGrantFix = (commands: readonly string[], secured: boolean): string => {
-  const login = secured ? `, with the administrator's own login in ${ADMIN_CLIENT_PROPERTIES}` : ''
-  return `ask an administrator to run this${login}:\n${commands.join('\n')}`
+const formatGrantFix = (
+  grants: readonly AclGrant[],
+  principal: string | null,
+  world: World,
+  survey: Survey,
+): string => {
+  const { text, commands } = adviseOnGrants(grants, principal, world.ports.platform, survey.target.platform)
+  return [text, ...commands].join('\n')
 }
+
+const explainUnasked = (check: DoctorCheck, error: unknown): DoctorFinding =>
+  check.unknown(
+    `could not ask: ${errorMessage(error)}`,
+    advise`check that a broker answers, then run ${kdr('doctor')} again`,
+  )
+
+const explainUnreported = (check: DoctorCheck, permissions: string, survey: Survey): DoctorFinding =>
+  isManagedService(survey)
+    ? check.skip('this service does not report them')
+    : check.unknown(`the brokers do not say whether kdr has ${permissions}`, 'ask the administrator of the ACLs')
 
 /**
  * Returns why the cluster's policy (create.topic.policy.class.name) refuses kdr's test topic, although the ACLs allow
@@ -223,19 +235,6 @@ const findCanaryPolicyRefusal = async (
   }
 }
 
-/** Returns the platform's commands with an administrator's login, because kdr's own may be unable to grant ACLs. */
-const asAdministrator = ({ ports: { platform }, settings }: World) => {
-  const { bootstrap } = settings
-  // The configuration comes first. Otherwise use the TLS and login that the platform, such as Strimzi, declares.
-  const declared = platform.listener?.current()
-  const [tls, sasl] = [settings.tls ?? declared?.tls ?? null, settings.sasl ?? declared?.sasl ?? null]
-  const commands = { ...platform.commands, hasKafkaLogin: () => false }
-  return {
-    secured: tls !== null || sasl !== null,
-    commands: withCommandConfig(commands, { tls, sasl, bootstrap, commandConfig: ADMIN_CLIENT_PROPERTIES }),
-  }
-}
-
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('kafka-permission', 'Permissions on Kafka', 'required')
@@ -245,47 +244,35 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   // A `standalone` registry, such as Apicurio, keeps its schemas in no topic that kdr knows, so it needs no ACLs here.
   const hasRegistry =
     surveyedRegistry === null ? world.settings.schemaRegistry.urls.length > 0 : surveyedRegistry.standalone !== true
+  const topics = unique(compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listTopicNames(survey)]))
   let authorized: AuthorizedOperations
 
   try {
-    const names = new Set(compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listTopicNames(survey)]))
-    authorized = await world.ports.backup.authorizedOperations([...names], hasRegistry ? [registry.group] : [], signal)
+    authorized = await world.ports.backup.authorizedOperations(topics, hasRegistry ? [registry.group] : [], signal)
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return check.unknown(
-      `could not ask: ${error.message}`,
-      advise`check that a broker answers, then run ${kdr('doctor')} again`,
-    )
+    return explainUnasked(check, error)
   }
 
   const acls = listRequiredAcls(survey, hasRegistry)
-  const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
-  const unanswered = acls.filter((acl) => hasAcl(authorized, acl, registry) === null)
-  // Do not advise ACLs for a principal such as User:ANONYMOUS, because other clients would get them too.
-  if (missing.length > 0 && isSharedPrincipal(authorized.principal))
-    return check.fail(
-      `missing for ${authorized.principal}: ${formatAcls(missing, registry)}`,
-      adviseLogin(survey.target.platform),
-    )
+  const findGaps = (acl: RequiredAcl) => findPermissionGaps(authorized, expandAcl(acl, topics, registry))
+  const missing = acls.filter((acl) => findGaps(acl).missing.length > 0)
   if (missing.length > 0) {
-    const { secured, commands } = asAdministrator(world)
-    const grants = formatGrantCommands(missing, registry, authorized.principal ?? 'User:<kdr>', commands)
-    const fix = world.ports.platform.listener?.current()?.grantAdvice ?? formatGrantFix(grants, secured)
-    return check.fail(`missing: ${formatAcls(missing, registry)}`, fix)
-  }
-  if (unanswered.length > 0 && isManagedService(survey)) return check.skip('this service does not report them')
-  if (unanswered.length > 0)
-    return check.unknown(
-      `the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`,
-      'ask the administrator of the ACLs',
+    const { principal } = authorized
+    return check.fail(
+      `missing${isSharedPrincipal(principal) ? ` for ${principal}` : ''}: ${formatAcls(missing, registry)}`,
+      formatGrantFix(toAclGrants(missing, registry), principal, world, survey),
     )
+  }
+  const unanswered = acls.filter((acl) => findGaps(acl).unknown.length > 0)
+  if (unanswered.length > 0) return explainUnreported(check, formatAcls(unanswered, registry), survey)
 
   const refusal = await findCanaryPolicyRefusal(world, survey, signal)
   if (refusal === null)
     return check.pass(
       toEvidence(acls.length, 'permission'),
-      `kdr has all ${acls.length} permissions that recoveries need`,
+      `kdr has all ${acls.length} permissions that it needs to diagnose and repair the cluster`,
     )
 
   const fix = 'change the cluster policy for new topics (create.topic.policy.class.name) to accept them'
@@ -293,6 +280,70 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
     `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refusal}`,
     fix,
   )
+}
+
+/** Stands in for the topics of a cluster that has none yet. */
+const SAMPLE_TOPIC = 'kdr-doctor-sample'
+
+/** Lists the permissions for the most that a restore or `kdr recover topic` may do to these topics and groups. */
+const listFullRestorePermissions = (topics: readonly string[], groups: readonly string[], survey: Survey) => {
+  const work = { creates: true, deletes: true, writes: true, reads: true, changesSettings: true }
+  // A managed service grants no client permissions on the cluster.
+  const onCluster = !isManagedService(survey)
+  return listRestorePermissions({
+    topics: (topics.length > 0 ? topics : [SAMPLE_TOPIC]).map((name) => ({ name, ...work })),
+    groups,
+    listsGroups: onCluster,
+    createsAcls: onCluster,
+    setsQuotas: onCluster,
+  })
+}
+
+const MAX_LISTED_GRANTS = 5
+
+const describePermissions = (permissions: readonly RequiredPermission[]): string => {
+  const grants = groupIntoAclGrants(permissions).map(describeAclGrant)
+  return compact([...grants.slice(0, MAX_LISTED_GRANTS), grants.length > MAX_LISTED_GRANTS && 'and more']).join('; ')
+}
+
+/**
+ * Checks that kdr could restore every topic and group that the cluster has now. The check is optional, because a team
+ * may give these permissions only to the login that it restores with.
+ */
+export const checkRestoreAcls = async (
+  world: World,
+  survey: Survey,
+  interrupt: AbortSignal,
+): Promise<DoctorFinding> => {
+  const check = defineDoctorCheck('restore-rights', 'Permissions for a restore', 'optional')
+  if (!survey.partitions.known) return check.unknown('kdr could not list the topics', 'mend the checks above first')
+
+  const { backup, clock } = world.ports
+  const signal = clock.deadline(world.surveyTimeout, interrupt)
+  const topics = listTopicNames(survey).filter(isUserTopic)
+  try {
+    const groups = await backup.groupNames(signal)
+    const needs = listFullRestorePermissions(topics, groups, survey)
+    const asked = unique(needs.flatMap(({ resource, name }) => (resource === 'TOPIC' ? name : [])))
+    const authorized = await backup.authorizedOperations(asked, groups, signal)
+    const { missing, unknown } = findPermissionGaps(authorized, needs)
+    if (missing.length > 0) {
+      // Grants for all names also cover later topics and groups, and a restore under new names.
+      const grants = groupIntoAclGrants(missing.map((each) => ({ ...each, name: '*' })))
+      return check.fail(
+        `a restore and ${nameCommand('recover')} topic would lack ${describePermissions(missing)}`,
+        formatGrantFix(grants, authorized.principal, world, survey),
+      )
+    }
+    if (unknown.length > 0) return explainUnreported(check, describePermissions(unknown), survey)
+    return check.pass(
+      toEvidence(needs.length, 'permission'),
+      `kdr may restore the cluster's ${plural(topics.length, 'topic')} and ${plural(groups.length, 'consumer group')}`,
+    )
+  } catch (error) {
+    interrupt.throwIfAborted()
+    return explainUnasked(check, error)
+  }
 }
 
 const { requests, limits } = KDR_POD_RESOURCES

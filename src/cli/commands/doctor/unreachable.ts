@@ -14,6 +14,7 @@ const listChecksNeedingBrokers = ({ coordination, registry, connect }: Survey): 
     'permission',
     'kafka-permission',
     'backup-rights',
+    'restore-rights',
     !(coordination.known && coordination.value.kind === 'zookeeper') && 'quorum',
     !registry.known && 'schema-registry',
     !connect.known && 'connect',

@@ -1,20 +1,23 @@
 // Doctor's findings on Kafka permissions, with the commands that grant the missing ones.
 import { expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../../../../src/adapters/simulated/cluster.ts'
-import { checkRecoveryAcls } from '../../../../../src/cli/commands/doctor/permissions.ts'
+import { checkRecoveryAcls, checkRestoreAcls } from '../../../../../src/cli/commands/doctor/permissions.ts'
+import { withCommandConfig } from '../../../../../src/cli/wiring/compose-world.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { World } from '../../../../../src/operations/world.ts'
 import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
 import { NO_ABORT } from '../../../../helpers/no-abort.ts'
 import { createSimulation } from '../../../../simulated/simulation.ts'
 
-const PLAIN = { mechanism: 'plain', username: 'kdr', password: 'x' }
+const PLAIN = { mechanism: 'plain', username: 'kdr', password: 'x' } as const
 
 const asked = async (
   may: SimAuthorizer,
   {
     mode = 'zookeeper' as 'kraft' | 'zookeeper',
-    sasl = null as unknown,
+    check = checkRecoveryAcls,
+    grantAdvice = undefined as string | undefined,
+    sasl = null as typeof PLAIN | null,
     principal = 'User:kdr',
     authorizedOperations = undefined as (() => Promise<never>) | undefined,
     urls = [] as readonly string[],
@@ -38,11 +41,13 @@ const asked = async (
     authorizedOperations: authorizedOperations ?? askAsPrincipal,
     ...(validateTopics === undefined ? {} : { validateTopics }),
   }
+  const commands = withCommandConfig(ports.platform.commands, { tls: null, sasl, bootstrap: [] })
   const world = {
-    ports: { ...ports, backup },
-    settings: { schemaRegistry: { urls, topic: '_schemas', group: 'schema-registry' }, tls: null, sasl, bootstrap: [] },
+    ports: { ...ports, backup, platform: { commands, listener: { current: () => ({ grantAdvice }) } } },
+    settings: { schemaRegistry: { urls, topic: '_schemas', group: 'schema-registry' } },
+    surveyTimeout: 6000,
   } as unknown as World
-  return checkRecoveryAcls(world, survey, NO_ABORT)
+  return check(world, survey, NO_ABORT)
 }
 
 it('passes the permission check of kdr doctor if kdr has all permissions', async () => {
@@ -72,7 +77,9 @@ it.each(['User:ANONYMOUS', 'User:*'])(
 )
 
 it('kdr doctor adds --command-config to the ACL commands that it prints for a secured cluster', async () => {
-  expect((await asked(() => false, { sasl: PLAIN })).fix).toContain('--command-config admin.properties')
+  const { fix } = await asked(() => false, { sasl: PLAIN })
+  expect(fix).toContain('--command-config admin.properties')
+  expect(fix).not.toContain('client.properties')
 })
 
 it('kdr doctor requires the CLUSTER_ACTION permission only on a KRaft cluster', async () => {
@@ -112,5 +119,28 @@ it('kdr doctor reports the permissions as unknown if no broker answers', async (
   expect(await asked(() => true, { authorizedOperations: silent })).toMatchObject({
     result: 'UNKNOWN',
     detail: 'could not ask: no broker answered',
+  })
+})
+
+it('kdr doctor warns of a permission that a restore lacks on one topic, and grants it for all topics', async () => {
+  const butOne: SimAuthorizer = (_, name, operation) => !(name === 'orders' && operation === 'WRITE')
+  expect(await asked(butOne, { check: checkRestoreAcls })).toMatchObject({
+    result: 'FAIL',
+    required: false,
+    detail: 'a restore and kdr recover topic would lack Write on topic orders',
+    fix: expect.stringMatching(/--allow-principal User:kdr --operation Write --topic \*$/),
+  })
+})
+
+it('kdr doctor prints no kafka-acls command where an operator would remove its ACLs', async () => {
+  const grantAdvice = 'add them to the KafkaUser'
+  for (const check of [checkRecoveryAcls, checkRestoreAcls])
+    expect((await asked(() => false, { check, grantAdvice })).fix).toBe(grantAdvice)
+})
+
+it('kdr doctor does not pass the permissions for a restore if no broker answers', async () => {
+  const silent = () => Promise.reject(new KdrError('no broker answered', { code: 'no-broker-answered' }))
+  expect(await asked(() => true, { check: checkRestoreAcls, authorizedOperations: silent })).toMatchObject({
+    result: 'UNKNOWN',
   })
 })

@@ -32,7 +32,7 @@ import type { World } from '../../../operations/world.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { findTeamOfRun } from '../../run/team-deps.ts'
-import { openRunHistory } from '../../run/team-history.ts'
+import { openRunHistory, type TeamView } from '../../run/team-history.ts'
 import { checkDeclaredLogin } from './login.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
@@ -272,6 +272,15 @@ const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding => {
     : check.unknown(clusterId.why, kdr('diagnose'))
 }
 
+/** Says whom the lock stops. `view` is that of the store in which runs are shared, if there is one. */
+export const describeFreeLock = (covers: string, view: TeamView | undefined): string => {
+  if (view === undefined) return `free; it covers ${covers}`
+  const shared = `it covers every kdr that shares its runs in ${view.team.where}`
+  if (view.problem === null) return `free; ${shared}`
+  const doubt = `kdr may have missed a lock there (${view.problem.message})`
+  return `${shared}, but ${doubt}. Without that store, it is free, and covers ${covers}`
+}
+
 const checkLockIsFree = async (invocation: Invocation, world: World, { target }: Survey): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('lock', 'Lock', 'required')
   if (target.identity === '')
@@ -280,19 +289,17 @@ const checkLockIsFree = async (invocation: Invocation, world: World, { target }:
       PLATFORM_ACCESS_HINTS[target.platform],
     )
 
-  const history = await openRunHistory(invocation, { quick: true })
+  // If runs are shared through a backup store, the lock also covers the kdr of colleagues. `team` describes that store.
+  // Its errors are ignored here, because the store has a check of its own.
+  const team = findTeamOfRun(invocation, world, undefined, () => {})
+  const history = await openRunHistory(invocation, { also: team })
   // Reading the lock can fail: on Kubernetes it is a Lease, for which kdr may lack the permission.
   const lockState = await history.inspectLock(world.lock, target).catch(errorMessage)
   if (typeof lockState === 'string')
     return check.unknown(lockState, 'let kdr read its Lease: the missing Role above has the permission')
 
-  // If runs are shared through a backup store that answers, the lock also covers the kdr of colleagues. `team`
-  // describes that store. Its errors are ignored here, because the store has a check of its own.
-  const team = findTeamOfRun(invocation, world, undefined, () => {})
   const view = history.views.find((each) => each.team.folder === team?.folder)
-  const sharedScope = view?.problem === null && `every kdr that shares its runs in ${view.team.where}`
-  if (lockState === null)
-    return check.pass(toEvidence(1, 'lock'), `free; it covers ${sharedScope || world.lock.covers}`)
+  if (lockState === null) return check.pass(toEvidence(1, 'lock'), describeFreeLock(world.lock.covers, view))
 
   const { run, user, host, pid, since } = lockState.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`

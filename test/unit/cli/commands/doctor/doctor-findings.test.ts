@@ -5,7 +5,9 @@ import {
   checkPlatformVisible,
   checkQuorumVisible,
   checkServicesVisible,
+  describeFreeLock,
 } from '../../../../../src/cli/commands/doctor/cluster.ts'
+import type { TeamView } from '../../../../../src/cli/run/team-history.ts'
 import { unknown } from '../../../../../src/model/known.ts'
 import type { Survey } from '../../../../../src/model/survey.ts'
 import { makeRegistryInstance, makeRegistrySurvey } from '../../../../helpers/registry-survey.ts'
@@ -109,4 +111,14 @@ it("kdr doctor fails the quorum check if the KRaft quorum has a leader but has l
     result: 'FAIL',
     fix: expect.stringMatching(/^restart no broker/),
   })
+})
+
+it('kdr doctor says that the lock covers colleagues if runs are shared, also while the store does not answer', () => {
+  const describeWith = (problem: Error | null) =>
+    describeFreeLock('this host', { team: { where: 's3://runs' }, problem } as TeamView)
+  expect(describeFreeLock('this host', undefined)).toBe('free; it covers this host')
+  expect(describeWith(null)).toBe('free; it covers every kdr that shares its runs in s3://runs')
+  expect(describeWith(new Error('s3://runs does not answer'))).toMatch(
+    /^it covers every kdr that shares its runs in s3:..runs, but kdr may have missed a lock there .s3:..runs does not/,
+  )
 })

@@ -2,7 +2,8 @@
 // `latest` can name them.
 //
 // Scheduled backups continue during a disaster. So a topic that was deleted or truncated shortly before the latest
-// backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned.
+// backup may be part of the disaster, and makes the restore incomplete. Older losses are only mentioned, and so
+// is a deleted copy that kdr had restored under a new name.
 import { compact, groupBy, joinTruncated, omitUndefined, sumBy } from '../../collections.ts'
 import { KdrError, onCode } from '../../errors.ts'
 import { advise, joinAdvice, kdr, kdrNext } from '../../model/advice.ts'
@@ -19,7 +20,7 @@ import { type BackupListing, linkBackups } from '../read/links.ts'
 import { readFirstRecords } from '../recover/compare-records.ts'
 import { type OpenedStore, openStoredTopic } from '../recover/incarnations.ts'
 import { hadAnyRecord } from '../recover/topic-history.ts'
-import { readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
+import { type ResetNote, readAllNotes, selectRestoreNotes } from '../resets/notes.ts'
 import type { NotRestoredItem, RestoreOptions } from '../restore/options.ts'
 import { createTopicMatcher, isSelectedForBackup } from '../topic-selection.ts'
 import { findBackupAfterReset } from './after-reset.ts'
@@ -45,6 +46,8 @@ interface TopicExtent {
   readonly end: number
 }
 
+const toTopicKey = (topic: string, id: string | null): string => `${topic} ${id}`
+
 /** The offset ranges of topics, by a key that consists of the topic's name and id. */
 type ExtentsByKey = ReadonlyMap<string, TopicExtent>
 
@@ -68,7 +71,7 @@ const readTopics = async (store: BackupStoreReader, backup: BackupManifest, sign
   const ids = new Map<string, string | null>()
   for (const { topic, topicId, start, end, gaps } of manifest.partitions) {
     ids.set(topic, topicId)
-    const key = `${topic} ${topicId}`
+    const key = toTopicKey(topic, topicId)
     const sum = extents.get(key) ?? { start: 0, end: 0 }
     extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
     if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) deletedDuringRead.add(key)
@@ -195,6 +198,22 @@ const describeDeleted = ({ topic, last }: TopicLife): NotRestoredItem => ({
       to bring it back: ${kdr('backup', 'restore', last.name, 'all', '--topic', topic)}`,
 })
 
+/**
+ * Returns a test for the topics that a restore has written under a new name, and that have no records of their own. A
+ * copy has such records if a client has written to it, or if its original has been deleted or truncated since.
+ */
+const createCopyCheck = (notes: readonly ResetNote[], latest: ExtentsByKey): ((life: TopicLife) => boolean) => {
+  const ends = new Map<string, number>()
+  for (const { lastSeenAt, topics } of notes.filter(({ kind }) => kind === 'copied')) {
+    const later = notes.filter((note) => note.lastSeenAt >= lastSeenAt)
+    const truncated = new Set(later.flatMap(({ truncation }) => truncation?.topics.map(({ name }) => name) ?? []))
+    for (const { name, id, end = 0, original } of topics)
+      if (original && latest.has(toTopicKey(original.name, original.id)) && !truncated.has(original.name))
+        ends.set(toTopicKey(name, id), end)
+  }
+  return ({ key, end }) => end <= (ends.get(key) ?? -1)
+}
+
 /** Returns a single item for the restore's report that names all these topics, or undefined if there are none. */
 const summarize = (lives: readonly TopicLife[], what: (topics: string) => string): NotRestoredItem | undefined =>
   lives[0] && {
@@ -239,6 +258,8 @@ export const findOmittedTopics = async (
     (!restoredIds.has(topic) || restoredIds.get(topic) === latestTopics.ids.get(topic))
 
   const [old, leftOut, expired, givenUp]: [TopicLife[], TopicLife[], TopicLife[], TopicLife[]] = [[], [], [], []]
+  const isCopy = createCopyCheck(lossNotes, latestTopics.extents)
+  const copies: TopicLife[] = []
   for (const [topic, topicLives] of groupBy(wanted, (life) => life.topic)) {
     const current = present.get(topic)
     const lifeInLatestChain = topicLives.find(
@@ -255,8 +276,10 @@ export const findOmittedTopics = async (
     // A restore into a rebuilt cluster gives every topic a new id.
     const wasRestored = (life: TopicLife) =>
       life.last.cluster_id !== latest.cluster_id && (current?.end ?? 0) >= life.end
-    const earlier = topicLives.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
+    const gone = topicLives.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
+    const earlier = gone.filter((life) => !isCopy(life))
     const [lostLife] = earlier
+    if (lostLife === undefined && current === undefined) copies.push(...gone.slice(0, 1))
     if (lostLife === undefined) continue
 
     if (latestTopics.leftOut.has(topic)) leftOut.push(lostLife)
@@ -276,7 +299,10 @@ export const findOmittedTopics = async (
   const keysToRestore = new Set(wanted.flatMap(({ key }) => (latestTopics.extents.has(key) ? key : [])))
   const recent = await findTruncatedTopics(opened.store, backups, DISASTER_WINDOW_MS, signal)
   for (const found of selectOpenTruncations(recent, lossNotes, backups))
-    if (keysToRestore.has(`${found.topic} ${found.topicId}`) && !isGivenUp(found.topic, parseInstant(found.last.date)))
+    if (
+      keysToRestore.has(toTopicKey(found.topic, found.topicId)) &&
+      !isGivenUp(found.topic, parseInstant(found.last.date))
+    )
       lacks.push({
         what: `the truncated records of ${found.topic}`,
         why: advise`${describeTruncation(found)}; to bring them back: ${formatRestoreBeside(found)}`,
@@ -289,6 +315,10 @@ export const findOmittedTopics = async (
   const notes = compact([
     summarize(leftOut, (topics) => `${topics}, which ${latest.name} leaves out`),
     summarize(givenUp, (topics) => `${topics}, which an earlier restore has left out`),
+    summarize(
+      copies,
+      (topics) => `${plural(copies.length, 'deleted copy', 'deleted copies')} from a restore (${topics})`,
+    ),
     summarize(old, (topics) => `${plural(old.length, 'topic')} deleted long before (${topics})`),
     summarize(expired, (topics) => `records of ${topics} ${whyOlder}`),
   ])

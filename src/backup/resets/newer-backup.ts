@@ -10,7 +10,9 @@ import { type ClusterIds, readBackupState, selectStateBackups, sharesTopic } fro
 
 /** Whether the backups of the note's former cluster have other data from then on. */
 const endsHistory = (note: ResetNote): boolean =>
-  note.formerClusterId === note.clusterId && !['seen', 'closed', 'loaded'].includes(note.kind) && isReset(note)
+  note.formerClusterId === note.clusterId &&
+  !['seen', 'closed', 'loaded', 'copied'].includes(note.kind) &&
+  isReset(note)
 
 /** Returns the last backup of the `restored` topics, if it is newer than the restore's state. Throws the store's errors. */
 export const findNewerBackup = async (

@@ -50,8 +50,10 @@ const noteSchema = v.object({
    * - `closed`: the loss of one note is settled.
    * - `seen`: the cluster had these topics beside those of a backup with --topic.
    * - `loaded`: a restore has written these topics. It settles no loss by itself. kdr 0.8.0 ignores it.
+   * - `copied`: a restore has written these topics under new names, from a backup of the time `lastSeenAt`. kdr 0.8.0
+   *   ignores it.
    */
-  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen', 'loaded']),
+  kind: v.picklist(['noticed', 'restored', 'accepted', 'truncated', 'closed', 'seen', 'loaded', 'copied']),
   at: v.number(),
   /** The user, or the run of the restore. */
   by: v.string(),
@@ -66,6 +68,8 @@ const noteSchema = v.object({
       id: v.nullable(v.string()),
       /** The sum of the end offsets up to which a restore has loaded the topic. */
       end: v.optional(v.number()),
+      /** In a `copied` note: the topic of the backup that this one is a copy of. */
+      original: v.optional(v.object({ name: v.string(), id: v.nullable(v.string()) })),
       /** For each loaded partition: its number, its first offset, its end offset, and its leader epoch. */
       logs: v.optional(v.array(v.tuple([v.number(), v.number(), v.number(), v.number()]))),
     }),

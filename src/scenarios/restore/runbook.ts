@@ -30,6 +30,7 @@ import { compareFeatureLevels } from '../../steps/restore/features.ts'
 import { liftLeftoverFence } from '../../steps/restore/fence.ts'
 import { loadRecords, preserveOffsets } from '../../steps/restore/load.ts'
 import { restoreLiveSettings, verifyAclsAndQuotas } from '../../steps/restore/metadata-only.ts'
+import { noteCopiedTopics } from '../../steps/restore/note-copies.ts'
 import { noteFinishedRestore } from '../../steps/restore/note-restore.ts'
 import { noteTopicRestore, type TopicRestoreNoter } from '../../steps/restore/note-topic-restore.ts'
 import { openTopics } from '../../steps/restore/opening.ts'
@@ -211,6 +212,7 @@ const wireRestore = (
     report: [
       reportRestore(restore, stages.groups, comparison),
       ...noteTopicRestore(restore, comparison, noteLosses),
+      ...noteCopiedTopics(restore, openStore),
       noteFinishedRestore(restore, comparison, openStore).step,
     ],
   }

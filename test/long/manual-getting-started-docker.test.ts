@@ -1,5 +1,5 @@
 // Follows docs/getting-started.md with the packed file. Then the cluster and the user's machine are destroyed, and
-// another user recovers with the kit alone. The test stands in for systemd and Slack.
+// another user recovers with the kit alone, without a package registry. The test stands in for systemd and Slack.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { copyFileSync, readFileSync, renameSync } from 'node:fs'
@@ -12,7 +12,7 @@ import { CONFLUENT } from '../deployments/docker/rows.ts'
 import { packKdr } from '../helpers/npm-install.ts'
 import { S3_ENVIRONMENT, startS3Server } from '../lab/s3.ts'
 import { listRunnableBlocks } from '../manual/pages.ts'
-import { createUserShell, type UserShell } from '../manual/shell.ts'
+import { createOfflineShell, createUserShell, type UserShell } from '../manual/shell.ts'
 import { findFreePorts } from '../real/harness.ts'
 import { grantRecovery } from '../real/kdr-run.ts'
 import { waitForValue } from '../real/waiting.ts'
@@ -27,11 +27,12 @@ const fillInBlocks = (values: Readonly<Record<string, string>>): readonly string
     return blocks.map((block) => block.replaceAll(example, value))
   }, listRunnableBlocks('docs/getting-started.md'))
 
-const openShell = (): UserShell => {
+const openShells = async (): Promise<readonly [online: UserShell, offline: UserShell]> => {
   const { DOCKER_HOST, KDR_DOCKER_COMPOSE } = process.env
-  const shell = createUserShell({ DOCKER_HOST, KDR_DOCKER_COMPOSE })
-  onTestFinished(shell.remove)
-  return shell
+  const docker = { DOCKER_HOST, KDR_DOCKER_COMPOSE }
+  const shells = [createUserShell(docker), await createOfflineShell(docker)] as const
+  for (const { remove } of shells) onTestFinished(remove)
+  return shells
 }
 
 const startWebhook = (port: number): readonly string[] => {
@@ -68,7 +69,7 @@ const waitUntilRestorable = async (port: number, moment: number): Promise<void> 
 }
 
 it('the commands of the getting-started guide protect a cluster, and then recover it from a new home folder', async () => {
-  const [first, second] = [openShell(), openShell()]
+  const [first, second] = await openShells()
   packKdr(first.home)
   const s3 = await startS3Server()
   onTestFinished(s3.stop)
@@ -100,6 +101,9 @@ it('the commands of the getting-started guide protect a cluster, and then recove
   }
   expect(messages.join()).toMatch(/\btest\b/i)
   await first.run('promtool check rules kdr.rules.yml')
+  // The page lets the user delete the trial topic, which the backups have by then.
+  await waitUntilRestorable(protectPort, Date.now())
+  await cluster.deleteTopic('trial.orders')
   await cluster.produce(RECORDS.slice(300))
   await waitUntilRestorable(protectPort, Date.now())
 

@@ -2,6 +2,7 @@
 import { execFile } from 'node:child_process'
 import { rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
+import { findClosedAddress } from '../helpers/closed-address.ts'
 import { getNpmEnvironment } from '../helpers/npm-install.ts'
 import { createTempFolder } from '../helpers/temp-folder.ts'
 
@@ -32,3 +33,12 @@ export const createUserShell = (variables: NodeJS.ProcessEnv) => {
 }
 
 export type UserShell = ReturnType<typeof createUserShell>
+
+/** The shell of a machine where npm reaches no registry, and has nothing in its cache. */
+export const createOfflineShell = async (variables: NodeJS.ProcessEnv): Promise<UserShell> =>
+  createUserShell({
+    npm_config_registry: `http://${await findClosedAddress()}`,
+    npm_config_offline: 'true',
+    npm_config_cache: '~/.npm',
+    ...variables,
+  })

@@ -1,12 +1,14 @@
 // kdr works outside of the clone: everything that it needs is in the package. Real drills and other ways to install it:
 // test/long.
 import { execFileSync } from 'node:child_process'
-import { lstatSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { copyFileSync, lstatSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { afterAll, beforeAll, expect, it } from 'vitest'
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest'
 import { findClosedAddress } from '../helpers/closed-address.ts'
 import { installKdr, packKdr } from '../helpers/npm-install.ts'
 import { createTempFolder } from '../helpers/temp-folder.ts'
+import { listRunnableBlocks } from '../manual/pages.ts'
+import { createOfflineShell, createUserShell } from '../manual/shell.ts'
 // @ts-expect-error The runner's own files are plain JavaScript.
 import { otherNode } from '../other-node.mjs'
 import { createSandbox } from './harness.ts'
@@ -14,8 +16,10 @@ import { createSandbox } from './harness.ts'
 const sandbox = createSandbox()
 const folder = createTempFolder('installed')
 let bin: string
+let tarball: string
 beforeAll(() => {
-  bin = installKdr(packKdr(folder), 'globally', folder)
+  tarball = packKdr(folder)
+  bin = installKdr(tarball, 'globally', folder)
 }, 300_000)
 afterAll(async () => {
   await sandbox.clear()
@@ -35,6 +39,24 @@ it('drills a simulated cluster when installed from its tarball', async () => {
     problems: [],
   })
 })
+
+it('rebuilds a simulated cluster with the recovery kit of Getting started, where npm reaches no registry', async () => {
+  const [packKit = '', useKit = ''] = listRunnableBlocks('docs/getting-started.md').slice(-2)
+  const first = createUserShell({ npm_config_prefix: path.join(bin, '..', '..') })
+  const second = await createOfflineShell({})
+  for (const { remove } of [first, second]) onTestFinished(remove)
+  copyFileSync(tarball, path.join(first.home, path.basename(tarball)))
+  await first.run(`mkdir deployment; touch kdr.key prod.env; echo '{}' > kdr.yaml\n${packKit}`)
+  copyFileSync(path.join(first.home, 'kdr-kit.tgz'), path.join(second.home, 'kdr-kit.tgz'))
+
+  expect(useKit).toContain('kdr recover complete-loss')
+  const drill = 'kdr drill complete-loss --simulated --output json > drill.json'
+  await second.run(useKit.replace('kdr recover complete-loss', drill))
+
+  expect(JSON.parse(await second.run('cat drill.json'))).toMatchObject({ outcome: 'recovered', problems: [] })
+  expect(await second.run('command -v kdr')).toContain(second.home)
+  expect(await second.run('kdr doctor')).toMatch(/^PASS +Libraries for compression/m)
+}, 120_000)
 
 it('explains how to get Kerberos support if its optional package could not be built', async () => {
   const file = path.join(folder, 'kerberos.properties')

@@ -22,6 +22,10 @@ export const openComposeProject = async (
     })
   const kcat = (args: string, input?: string) =>
     compose(['exec', '-T', service, ...KCAT, '-b', bootstrap, '-m', '30', ...args.split(' ')], input)
+  const runTopicTool = async (args: string) => {
+    const tool = ['env', '-u', 'JMX_PORT', 'kafka-topics', '--bootstrap-server', bootstrap]
+    await compose(['exec', '-T', service, ...tool, ...args.split(' ')])
+  }
   const findContainers = async (services: readonly string[]) =>
     (await compose(['ps', '--quiet', ...services])).trim().split('\n')
   return {
@@ -31,10 +35,9 @@ export const openComposeProject = async (
       const allServe = async () => (await kcat('-L').catch(() => '')).includes(` ${count} brokers:`)
       await waitForValue(`the brokers of ${project} serve`, allServe, { timeout: minutes(8), every: 3000 })
     },
-    createTopic: async (replicas: number) => {
-      const create = `--bootstrap-server ${bootstrap} --create --topic ${TOPIC} --partitions 3 --replication-factor ${replicas}`
-      await compose(['exec', '-T', service, 'env', '-u', 'JMX_PORT', 'kafka-topics', ...create.split(' ')])
-    },
+    createTopic: (replicas: number) =>
+      runTopicTool(`--create --topic ${TOPIC} --partitions 3 --replication-factor ${replicas}`),
+    deleteTopic: (topic: string) => runTopicTool(`--delete --topic ${topic}`),
     produce: async (values: readonly string[]) =>
       void (await kcat(
         `-P -t ${TOPIC} -X enable.idempotence=true -X sticky.partitioning.linger.ms=0`,

@@ -9,11 +9,17 @@ import type { Fact } from '../model/facts.ts'
 import { isKnownAs, type Known, known, unknown, valueOrSafeChoice } from '../model/known.ts'
 import type { NodeOperator } from '../model/node.ts'
 import { type ClusterNode, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
-import { formatPartition, PartitionMap, type PartitionRow, type TopicInfo } from '../model/partitions.ts'
+import {
+  findCrashedLastLeader,
+  formatPartition,
+  PartitionMap,
+  type PartitionRow,
+  type TopicInfo,
+} from '../model/partitions.ts'
 import { countMajority, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
 import type { KafkaApplication } from '../model/rebuild.ts'
 import type { RegistryView } from '../model/schema-registry.ts'
-import { findNodeByName, type Survey, type SurveyedBroker } from '../model/survey.ts'
+import { findBrokerById, findNodeByName, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import type { TopicPartition } from '../ports/kafka.ts'
 import { listSeenNodes } from './seen-nodes.ts'
 
@@ -240,8 +246,10 @@ const projectSelectedRows = <T extends TopicPartition>(
 /** Puts a broker back into the ISR. It also becomes leader if there is none and it is in the last known ISR. */
 const rejoinIsr = (row: PartitionRow, id: number): PartitionRow => {
   if (!row.replicas.includes(id)) return row
-  const lastKnownIsr = [...row.isr, ...(row.elr ?? []), ...(row.lastKnownElr ?? [])]
-  const canLead = row.leader < 0 && lastKnownIsr.includes(id)
+  const lastKnownIsr = [...row.isr, ...(row.elr ?? [])]
+  // Kafka turns to the last leader only if no other replica is eligible.
+  const electable = lastKnownIsr.length > 0 ? lastKnownIsr : (row.lastKnownElr ?? [])
+  const canLead = row.leader < 0 && electable.includes(id)
   if (row.leader < 0 && !canLead) return row
   return {
     ...row,
@@ -265,9 +273,17 @@ export const projectBrokerBack = (survey: Survey, id: number): Survey =>
 export const projectBrokerLeading = (id: number, survey: Survey): Survey =>
   projectRows(survey, (row) => (row.leader < 0 ? rejoinIsr(row, id) : row))
 
-/** Projects that the broker has left the eligible leader replicas (ELR) of these partitions. */
+/**
+ * Projects that the broker has left the eligible leader replicas (ELR) of these partitions. If it was the last one, a
+ * registered last leader leads again.
+ */
 export const projectElrLeft = (survey: Survey, partitions: readonly TopicPartition[], id: number): Survey =>
-  projectSelectedRows(survey, partitions, (row) => ({ ...row, elr: row.elr?.filter((each) => each !== id) ?? null }))
+  projectSelectedRows(survey, partitions, (row) => {
+    const without = { ...row, elr: row.elr?.filter((each) => each !== id) ?? null }
+    const lastLeader = findCrashedLastLeader(without)
+    const registered = lastLeader === null ? undefined : findBrokerById(survey, lastLeader)?.registered
+    return lastLeader !== null && registered && isKnownAs(registered, true) ? rejoinIsr(without, lastLeader) : without
+  })
 
 const leaveIsr = (row: PartitionRow, id: number): PartitionRow => {
   if (!row.replicas.includes(id)) return row

@@ -183,7 +183,7 @@ const explainStart = (state: StartOrderState, broker: number): string => {
       `it is the only broker in the last known ISR of ${joinTruncatedNames(withThisBrokerOnly)}`,
     withThisBrokerOnly.length === 0 &&
       notCrashed.length > 0 &&
-      `it can lead ${joinTruncatedNames(notCrashed)} without an unclean election`,
+      `it is in the last known ISR of ${joinTruncatedNames(notCrashed)}`,
     crashed.length > 0 &&
       `it was the last leader of ${joinTruncatedNames(crashed)} before all replicas crashed, ` +
         'and may lack unflushed records',

@@ -169,13 +169,12 @@ const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 
 
 /**
  * Predicts for a dry run that a crashed broker is no longer an eligible leader replica (ELR): Kafka removes it from
- * that list when it registers again. The prediction covers only partitions in which some replica lacks records.
+ * that list when it registers again.
  */
 const withoutCrashedElrMember = (now: Survey, facts: ReplicaFacts, broker: number): Survey => {
   const compared = compareOfflinePartitions(now, facts, [broker])
   const affected = compared.filter(
-    ({ behind, crashed, copies }) =>
-      crashed && behind.length > 0 && copies.some((copy) => copy.broker === broker && copy.crashed),
+    ({ crashed, copies }) => crashed && copies.some((copy) => copy.broker === broker && copy.crashed),
   )
   return affected.length === 0 ? now : projectElrLeft(now, affected, broker)
 }

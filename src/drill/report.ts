@@ -92,7 +92,11 @@ const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | 
   const getAcceptedCount = (name: string, { challenge }: Gate) =>
     name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null
   return new Map(
-    gates.flatMap((gate) => listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const)),
+    gates.flatMap((gate) => [
+      ...listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const),
+      // The limit of a single partition replaces the total of its question.
+      ...(gate.details ?? []).map(({ partition, maxRecords }) => [partition, maxRecords] as const),
+    ]),
   )
 }
 

@@ -53,6 +53,21 @@ export const formatPartitionRanges = (partitions: readonly string[]): readonly s
     return `${topic}:${formatIdRanges(ids.sort((a, b) => a - b)).join(',')}`
   })
 
+/** Replaces the flags that name partitions with one `--accept-loss` for each topic, at the place of the first. */
+export const mergeAcceptLossFlags = (flags: readonly string[]): readonly string[] => {
+  const named = flags.map((flag) =>
+    flag.startsWith(ACCEPT_LOSS_FLAG) ? parsePartitionRanges(flag.slice(ACCEPT_LOSS_FLAG.length)) : null,
+  )
+  const merged = formatPartitionRanges(named.flatMap((names) => names ?? [])).map(
+    (text) => `${ACCEPT_LOSS_FLAG}${text}`,
+  )
+  const first = named.findIndex((names) => names !== null)
+  return flags.flatMap((flag, index) => {
+    if (index === first) return merged
+    return named[index] === null ? flag : []
+  })
+}
+
 /** Joins sorted ids into ranges: 0, 1, 2 and 5 become `0-2` and `5`. */
 export const formatIdRanges = (ids: readonly number[]): readonly string[] => {
   const ranges: { from: number; to: number }[] = []

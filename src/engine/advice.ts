@@ -242,7 +242,8 @@ interface FinalAdvice {
   readonly advice: AdviceRecord | null
 }
 
-const MAX_LOSS_NOTES = 12
+/** Of a longer text, kdr keeps this many lines at the start, and at the end, where a table has its largest losses. */
+const LOSS_NOTES = { first: 10, last: 26 } as const
 const MAX_GROUP_NOTES = 3
 
 /**
@@ -256,10 +257,11 @@ const noteLosses = ({ journal }: RunContext, { gates }: ApprovalMissingError): v
   const lines = losses.flatMap(({ text }) =>
     text.filter((line) => !groupWarnings.includes(line)).map((line) => line.trim()),
   )
-  const omittedCount = lines.length - MAX_LOSS_NOTES
+  const omittedCount = lines.length - LOSS_NOTES.first - LOSS_NOTES.last
   const shown = compact([
-    ...lines.slice(0, MAX_LOSS_NOTES),
+    ...lines.slice(0, LOSS_NOTES.first),
     omittedCount > 0 && `and ${omittedCount} more lines, which a terminal shows`,
+    ...lines.slice(LOSS_NOTES.first).slice(-LOSS_NOTES.last),
     ...groupWarnings.slice(0, MAX_GROUP_NOTES),
   ])
   for (const line of shown) journal.tryRecord({ type: 'note', text: `to approve: ${line}` })

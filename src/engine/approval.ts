@@ -19,7 +19,7 @@ import {
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
-import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses } from './accepted-loss.ts'
+import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses, mergeAcceptLossFlags } from './accepted-loss.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
@@ -237,16 +237,23 @@ export const buildGate = ({ step, target, preview, forced, cluster, selection }:
   if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
   const lossDetails = omitUndefined({
     losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined,
+    details: stepLosses?.details,
     optional: step.optional || undefined,
   })
   return { effect, ask: 'type', challenge: stepLosses?.challenge ?? `${losses.length}`, ...details, ...lossDetails }
 }
 
-/** Joins approval flags for a command line. Duplicates are dropped, and all `--allow` flags become one. */
+/**
+ * Joins approval flags for a command line. Duplicates are dropped, all `--allow` flags become one, and so do the
+ * `--accept-loss` flags of each topic.
+ */
 export const joinGrantFlags = (flags: readonly string[]): string => {
   const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
   const others = flags.filter((flag) => !flag.startsWith('--allow '))
-  return compact([allow.length > 0 && `--allow ${unique(allow).join(',')}`, ...unique(others)]).join(' ')
+  return compact([
+    allow.length > 0 && `--allow ${unique(allow).join(',')}`,
+    ...mergeAcceptLossFlags(unique(others)),
+  ]).join(' ')
 }
 
 /** Thrown when a run without a terminal lacks approval. One error names all the missing flags. */
@@ -298,7 +305,7 @@ export const createGrantApprover = (
     // The plan begins with this gate. Add its later ones, so that one error names all missing flags.
     const gates = [gate, ...(plan?.changes ?? []).slice(1).map((change) => change.gate)]
     if (missing.length > 0) throw new ApprovalMissingError(listUnmet(gates, grants, cluster), gates)
-    return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
+    return { approved: true, by: 'grant', answer: joinGrantFlags(gate.flags) }
   },
 })
 

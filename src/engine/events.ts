@@ -12,7 +12,7 @@ import type { PlatformKind } from '../model/node.ts'
 import type { OwnStepOutline, OwnStepProcess } from '../model/own-steps.ts'
 import type { FollowUp, OpenedNames, RunVerdict, StepFindings } from '../model/verdict.ts'
 import type { StepPosition } from './outline.ts'
-import type { Effect, LossWarning, OutlineStep, StepPreview } from './step.ts'
+import type { Effect, LossWarning, OutlineStep, PossibleLosses, StepPreview } from './step.ts'
 
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
 /**
@@ -47,6 +47,8 @@ export interface Gate {
   readonly text: readonly string[]
   /** Before a loss: the line of `text` that says what will be lost. The screen begins with it. */
   readonly loss?: string
+  /** Before a loss that `text` sums up by topic: what each partition may lose. */
+  readonly details?: PossibleLosses['details']
   /** True if the lines of `text` after the first describe only the usual outcome of such a change, and no risk. */
   readonly routine?: true
   /** The flags that answer the question, as the operator types them. */

@@ -227,8 +227,9 @@ class DryRunSteps {
   #formatGate(gate: AskedGate | null, { preview }: RunEventOfType<'step.preview'>): readonly string[] {
     if (gate === null) return []
     const shown = new Set(preview.changes)
+    const byPartition = this.#terminal.verbose ? (gate.details ?? []).map(({ text }) => text) : []
     return [
-      ...this.#formatDetails(gate.text.slice(1).filter((line) => !shown.has(line))),
+      ...this.#formatDetails([...byPartition, ...gate.text.slice(1).filter((line) => !shown.has(line))]),
       ...this.#checklist.indent(`kdr ${formatGateSummary(gate)}`),
     ]
   }

@@ -87,9 +87,11 @@ export const formatPlan = (layout: QuestionLayout, plan: ChangePlan, rows = Infi
 }
 
 /** Returns the text of a gate in the order of the screen: what will be lost, the change, and its details. */
-export const listGateLines = ({ text, loss, routine }: Gate, verbose: boolean): readonly string[] => {
-  const [sentence, ...details] = text.filter((line) => line !== loss)
-  return compact([loss, sentence, ...(routine && !verbose ? [] : details)])
+export const listGateLines = ({ text, loss, routine, details = [] }: Gate, verbose: boolean): readonly string[] => {
+  const [sentence, ...rest] = text.filter((line) => line !== loss)
+  // The lines about single partitions come first, so that their summary stays next to the question.
+  const byPartition = verbose ? details.map((detail) => detail.text) : []
+  return compact([loss, sentence, ...byPartition, ...(routine && !verbose ? [] : rest)])
 }
 
 /** Formats the line `Change: …` and its details. If records will be lost, that comes first. */
@@ -149,6 +151,16 @@ export const formatGateScreen = (
   const { lines, listed } = listPlan(Math.max(planRows - needs.length, Math.min(planRows, MIN_PLAN_ROWS)))
   return { lines: [...lines, ...change, ...hint], listed, isFolded: change !== unshortened }
 }
+
+/** Whether the text of a gate fits above its question, if nothing else is on the screen. */
+export const fitsOnScreen = (layout: QuestionLayout, gate: Gate): boolean =>
+  formatChange(layout, gate).length < layout.terminal.rows
+
+/** Formats the first statement of a gate, for a question whose text has scrolled off the screen. */
+export const formatReminder = (layout: QuestionLayout, gate: Gate): readonly string[] =>
+  gate.loss === undefined
+    ? formatChange(layout, { ...gate, text: gate.text.slice(0, 1) }, false)
+    : wrapText(gate.loss, layout.terminal.columns).map(layout.style.red)
 
 /**
  * Returns the text of a yes/no question. `all` names the changes that the answer `a` would approve. If it is null, the

@@ -1,6 +1,8 @@
 // Builds the sentences about a run that several outputs share: its time against the target, its progress, and its
 // ending with the outcome, the loss and the next command.
+
 import { compact } from '../../collections.ts'
+import { joinGrantFlags } from '../../engine/approval.ts'
 import type { Gate, JournalOutcome, RunEvent } from '../../engine/events.ts'
 import { readAdvice, readLoss, readRunEnd } from '../../engine/old-journals.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
@@ -404,4 +406,4 @@ export const formatRunEnding = (
  * Summarises a question before a change, as `asks y/N` or `asks to type "kafka2"`, with the flags that would answer it.
  */
 export const formatGateSummary = (gate: Gate): string =>
-  `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.challenge}"`}; unattended: ${gate.flags.join(' ')}`
+  `${gate.ask === 'yes' ? 'asks y/N' : `asks to type "${gate.challenge}"`}; unattended: ${joinGrantFlags(gate.flags)}`

@@ -74,16 +74,22 @@ const splitIntoWords = (text: string): readonly string[] => {
   return [...splitOutsideCommands(prose), ...command]
 }
 
+/** Matches a row of a table: at least three cells, with two or more blanks between them. */
+const TABLE_ROW_PATTERN = /\S {2,}\S.* {2}\S/
+
 /**
  * Breaks lines at blanks. A word or a command stays whole, so that it can be copied. `hang` indents every line
- * after the first.
+ * after the first. A row of a table keeps its blanks if it fits.
  */
 export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
+  const clean = sanitiseText(text)
+  if (TABLE_ROW_PATTERN.test(clean) && measureColumns(indent + clean) <= width) return [indent + clean]
+
   const lines: string[] = []
   let line = indent
   let used = measureColumns(indent)
   let isLineEmpty = true
-  for (const word of splitIntoWords(sanitiseText(text))) {
+  for (const word of splitIntoWords(clean)) {
     const wordColumns = measureColumns(word)
     if (!isLineEmpty && used + 1 + wordColumns > width) {
       lines.push(line)

@@ -32,12 +32,15 @@ import { plural } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import {
+  fitsOnScreen,
   formatChallenge,
   formatChange,
   formatGateScreen,
   formatPlan,
+  formatReminder,
   formatYesNoQuestion,
   listGateLines,
+  MIN_PLAN_ROWS,
   type QuestionLayout,
 } from '../output/question.ts'
 import { getQuotedErrors } from '../output/quoted-errors.ts'
@@ -176,13 +179,13 @@ interface GateDialog {
 }
 
 /**
- * Prints the whole text of a gate if its question leaves out a part: the lines that do not fit the screen, or those of
- * a `routine` gate, which describe only the usual outcome.
+ * Prints the whole text of a gate if its question leaves out a part: the lines that do not fit the screen, those about
+ * single partitions, or those of a `routine` gate, which describe only the usual outcome.
  */
 const printChangeIfShortened = ({ prompt, layout, gate, plan }: GateDialog): void => {
   // Lay out the fullest possible screen, with the plan and a hint, to see whether the text could be shortened.
   const { isFolded } = formatGateScreen(layout, { gate, plan, showsPlan: true, hint: [''] })
-  if (isFolded || gate.routine) prompt.print(['', ...formatChange(layout, gate, true)])
+  if (isFolded || gate.routine || gate.details) prompt.print(['', ...formatChange(layout, gate, true)])
 }
 
 /** Answers `?` by printing everything that the question has shortened or left out. */
@@ -204,19 +207,27 @@ const explainGate = (dialog: GateDialog): void => {
     )
 }
 
-/** Returns a function that asks, with a hint above the question. Only its first call shows the plan. */
-const openGateQuestion = (dialog: GateDialog, message: string) => {
+/**
+ * Returns a function that asks, with a hint above the question. Only its first call shows the plan. If the gate's text
+ * `isPrinted` already, the question repeats only its first statement, once that has left the screen.
+ */
+const openGateQuestion = (dialog: GateDialog, message: string, isPrinted = false) => {
   const { prompt, layout, gate, plan, signal } = dialog
   let { showsPlan } = dialog
+  let isOnScreen = isPrinted && fitsOnScreen(layout, gate)
   return async (hint: string | null): Promise<string | null> => {
     for (;;) {
       const screen = { gate, plan, showsPlan }
+      const needsReminder = !isOnScreen
       const formatLinesAbove = () => {
-        const { lines, listed } = formatGateScreen(layout, { ...screen, hint: hint === null ? [] : prompt.wrap(hint) })
+        const hintLines = hint === null ? [] : prompt.wrap(hint)
+        if (isPrinted) return [...(needsReminder ? formatReminder(layout, gate) : []), ...hintLines]
+        const { lines, listed } = formatGateScreen(layout, { ...screen, hint: hintLines })
         dialog.listed.add(listed)
         return lines
       }
       showsPlan = false
+      isOnScreen = false
       const typed = (await prompt.ask<string>({ type: 'input', message }, signal, formatLinesAbove))?.trim() ?? null
       // `?` asks for details, unless it happens to be the text to type.
       if (typed !== '?' || typed === gate.challenge) return typed
@@ -230,9 +241,11 @@ const describeAnswerForAll = (dialog: GateDialog): string | null => {
   const later = listLaterYesNo(dialog.plan)
   if (later.length === 0) return null
   const onScreen = new Set(formatGateScreen(dialog.layout, { ...dialog, hint: [] }).listed)
-  if (!later.every((change) => onScreen.has(change) || dialog.listed.has(change))) return 'the listed ones'
   const count = later.length + 1
-  return count === dialog.plan?.changes.length ? `all ${count}` : `all ${count} that ask y/N`
+  const asksOnlyYesNo = count === dialog.plan?.changes.length
+  if (later.every((change) => onScreen.has(change) || dialog.listed.has(change)))
+    return asksOnlyYesNo ? `all ${count}` : `all ${count} that ask y/N`
+  return asksOnlyYesNo ? 'the listed ones' : 'listed y/N changes'
 }
 
 const askYesNo = async (dialog: GateDialog): Promise<GateAnswer> => {
@@ -260,12 +273,17 @@ const matchesChallenge = (answer: string, challenge: string): boolean => {
 }
 
 const askChallenge = async (dialog: GateDialog): Promise<GateAnswer> => {
-  const { prompt, gate } = dialog
+  const { prompt, layout, gate, plan, showsPlan } = dialog
   // By typing the challenge, the operator confirms the whole text. So print all of it, even if it scrolls off the
   // screen.
-  printChangeIfShortened(dialog)
+  const { isFolded } = formatGateScreen(layout, { gate, plan, showsPlan, hint: [''] })
+  if (isFolded) {
+    const shortPlan = showsPlan && plan !== undefined ? formatPlan(layout, plan, MIN_PLAN_ROWS) : null
+    dialog.listed.add(shortPlan?.listed ?? [])
+    prompt.print([...(shortPlan?.lines ?? []), ...formatChange(layout, gate)])
+  }
 
-  const ask = openGateQuestion(dialog, formatChallenge(gate))
+  const ask = openGateQuestion(dialog, formatChallenge(gate), isFolded)
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; left -= 1) {
     const answer = await ask(
       left === MAX_ANSWER_ATTEMPTS ? null : `The text does not match; ${plural(left, 'attempt')} left.`,

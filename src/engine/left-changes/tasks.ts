@@ -235,7 +235,11 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
   },
   'lift-throttle': { done: (ledger) => ledger.remove('throttles', 'all') },
   'disable-unclean': { begun: addTopics('unclean-election-off') },
-  'elect-unclean': { begun: (ledger, election: Election) => reorderReplicas(ledger, [election]) },
+  'elect-unclean': {
+    // Up to kdr 0.8.0, the target was a single election.
+    begun: (ledger, target: Election | { elections: readonly Election[] }) =>
+      reorderReplicas(ledger, 'elections' in target ? target.elections : [target]),
+  },
   ...forTasks(['elect-whole', 'elect-furthest', 'elect-longer', 'elect-by-logs', 'elect-by-logs-with-loss'], {
     begun: (ledger, { elections }: { elections: readonly Election[] }) => reorderReplicas(ledger, elections),
   }),

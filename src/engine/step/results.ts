@@ -71,6 +71,14 @@ export interface Guard<T> {
   readonly check: (now: Survey, target: T) => readonly GuardRefusal[]
 }
 
+/** What one partition may lose, if the question itself only sums up by topic. */
+interface PartitionLossDetail {
+  readonly partition: string
+  /** The most acknowledged records that it can lose, or null if there is no limit. */
+  readonly maxRecords: number | null
+  readonly text: string
+}
+
 export interface PossibleLosses {
   /** One plain sentence about what will be lost. The question begins with it. */
   readonly headline: string
@@ -78,8 +86,10 @@ export interface PossibleLosses {
   readonly partitions: readonly string[]
   /** Set if `partitions` are all partitions of the backup, so that `--accept-loss all` covers them. */
   readonly allPartitions?: true
-  /** What each partition may lose, one a line. */
+  /** What each partition or topic may lose, one a line. */
   readonly statement: readonly Message[]
+  /** The screen shows these only with `-v`, or after the answer `?`. */
+  readonly details?: readonly PartitionLossDetail[]
   /** The text to type: the largest possible number of lost records, or a word if there is no limit. */
   readonly challenge: string
   /** Set if these logs lose their last records, whose offsets Kafka then gives to new records. */

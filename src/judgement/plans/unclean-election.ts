@@ -116,13 +116,12 @@ const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
  * replica never had any, or came back on a new disk. If all logs are empty, a broker counts only if it has records of
  * other partitions, which shows that it still has its old disk.
  */
-const countInformativeLogs = ({ logs }: Survey, candidates: readonly ElectionCandidate[]): number => {
+const countInformativeLogs = (
+  brokersWithRecords: ReadonlySet<number>,
+  candidates: readonly ElectionCandidate[],
+): number => {
   const longestEnd = Math.max(0, ...candidates.map(({ end }) => end ?? 0))
   if (longestEnd > 0) return candidates.filter(({ end }) => (end ?? 0) > 0).length
-  const allLogs = logs.known ? [...logs.value.values()] : []
-  const brokersWithRecords = new Set(
-    allLogs.flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)),
-  )
   return candidates.filter(({ broker }) => brokersWithRecords.has(broker)).length
 }
 
@@ -133,7 +132,7 @@ const countInformativeLogs = ({ logs }: Survey, candidates: readonly ElectionCan
  * begins with everything that was committed before.
  */
 const estimateAcknowledgedLoss = (
-  { now, table, row, before }: LeaderlessFacts,
+  { table, row, before, brokersWithRecords }: LeaderlessFacts,
   { end }: ElectionCandidate,
   candidates: readonly ElectionCandidate[],
   hasLongestLog: boolean,
@@ -141,7 +140,7 @@ const estimateAcknowledgedLoss = (
   const committed = before?.highWatermark ?? 0
   // If Kafka has erased the electable replicas, min ISR has changed, and may have been 1 before.
   const minIsr = hasNoElectableReplica(row) ? known(1, 'Metadata') : getEffectiveMinIsr(table, row, 'lowest')
-  const unreadable = row.replicas.length - countInformativeLogs(now, candidates)
+  const unreadable = row.replicas.length - countInformativeLogs(brokersWithRecords, candidates)
   // That argument fails if the candidate lacks a record that was committed. Then min.insync.replicas was lower at some
   // time, or a replica has lost unflushed records.
   const hasEveryAcknowledged = hasLongestLog && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
@@ -174,6 +173,8 @@ type LeaderlessFacts = {
   readonly ends: LogEndOffsets | undefined
   /** The partition's log end offsets when the run began. */
   readonly before: LogEndOffsets | undefined
+  /** The brokers that have records of any partition. */
+  readonly brokersWithRecords: ReadonlySet<number>
   /** The brokers that the operator has given up. */
   readonly given: readonly number[]
   /** Whether the oldest segments of a partition were removed from a broker's disk. */
@@ -305,6 +306,9 @@ export const assessLeaderless = (
   if (!now.partitions.known) return []
   const table = now.partitions.value
   const ends = now.logs.known ? now.logs.value : new Map<string, LogEndOffsets>()
+  const brokersWithRecords = new Set(
+    [...ends.values()].flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)),
+  )
   return [...table.rows()]
     .filter((row) => row.leader < 0 && !awaitsElectionByLogs(now, row))
     .map((row) => {
@@ -315,6 +319,7 @@ export const assessLeaderless = (
         row,
         ends: ends.get(name),
         before: before(name),
+        brokersWithRecords,
         given: givenUp,
         isTrimmed,
       })

@@ -33,10 +33,10 @@ import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import { repairFullDisks } from '../../steps/disks/several-disks.ts'
 import { ensureOperatorCreatesPods, giveOperatorBack } from '../../steps/operator.ts'
+import { electUncleanLeaders } from '../../steps/partitions/elect-unclean.ts'
 import {
   checkHangingTransactions,
   electPreferredIfAnyLost,
-  electUncleanLeaders,
   judgeLeaderlessPartitions,
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'

@@ -8,7 +8,7 @@
 // `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts). A partition is
 // "endangered" if a broker would lead it without all its records.
 
-import { compact, sumBy } from '../../collections.ts'
+import { compact, inChunks, sumBy } from '../../collections.ts'
 import {
   act,
   forEach,
@@ -43,6 +43,7 @@ import { surveyUntil } from '../polling.ts'
 import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
 import { describeKafkaRefusals, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
+import { formatLossTable, MAX_EXAMPLES } from './unclean-question.ts'
 
 interface ChosenLeader extends TopicPartition {
   /** The replicas with the chosen one first, or null if the controller would elect it anyway. */
@@ -52,6 +53,9 @@ interface ChosenLeader extends TopicPartition {
 interface ReplicaOrder extends TopicPartition {
   readonly replicas: readonly number[]
 }
+
+/** The most partitions in one request. A KRaft controller refuses a request that changes more than 10,000. */
+export const MAX_PARTITIONS_PER_REQUEST = 1000
 
 export const findPartitionRow = ({ partitions }: Survey, at: TopicPartition): PartitionRow | undefined =>
   partitions.known ? partitions.value.find(at) : undefined
@@ -163,11 +167,13 @@ export const restoreReplicaOrder = (
       commands: [formatReassignCommand(commands, orders)],
     }),
     act: async (world, { orders }, signal) => {
-      const refused = await world.change.kafka.reassign(orders, signal)
-      if (refused.size > 0)
-        throw new KdrError(`Kafka refused the replica order of ${describeKafkaRefusals(refused)}`, {
-          code: 'reassignment-refused',
-        })
+      for (const batch of inChunks(orders, MAX_PARTITIONS_PER_REQUEST)) {
+        const refused = await world.change.kafka.reassign(batch, signal)
+        if (refused.size > 0)
+          throw new KdrError(`Kafka refused the replica order of ${describeKafkaRefusals(refused)}`, {
+            code: 'reassignment-refused',
+          })
+      }
     },
     expect: (now, { orders }) => projectReplicaOrders(now, orders),
     done: (now, { orders }) => {
@@ -341,13 +347,32 @@ interface ElectionStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly optional?: true
 }
 
+/** Sums up many losses in a table, with the reasons of a few as examples. */
+const summarizeByTopic = (
+  elections: readonly ProtectiveElection[],
+  describeLoss: (election: ProtectiveElection) => string,
+) => {
+  const losses = elections.map(({ topic, lost }) => ({
+    topic,
+    acknowledged: { atLeast: lost ?? 0, atMost: null },
+    unacknowledged: { atLeast: 0, atMost: null },
+  }))
+  const examples = compact([elections.find(({ lost }) => lost === null), elections.find(({ lost }) => lost !== null)])
+  return {
+    statement: [...formatLossTable(losses), ...examples.map((each) => `for example, ${describeLoss(each)}`)],
+    details: elections.map((each) => ({ partition: each.name, maxRecords: each.lost, text: describeLoss(each) })),
+  }
+}
+
 const summarizeElectionLoss = (
   { elections }: ProtectiveElectionsTarget,
   describeLoss: (election: ProtectiveElection) => string,
 ) => ({
   headline: `Acknowledged records of ${joinTruncatedBy(elections, ({ name }) => name)} ${elections.some(({ lost }) => lost !== null) ? 'will' : 'may'} be lost.`,
   partitions: elections.map(({ name }) => name),
-  statement: elections.map(describeLoss),
+  ...(elections.length > MAX_EXAMPLES
+    ? summarizeByTopic(elections, describeLoss)
+    : { statement: elections.map(describeLoss) }),
   challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${sumBy(elections, ({ lost }) => lost ?? 0)}`,
   logEnds: Object.fromEntries(elections.map(({ name, logEnd }) => [name, logEnd])),
 })

@@ -120,15 +120,14 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
         approver: makeGrantApprover('simulated', 'restart', 'change', 'stop'),
       }).deps,
     )
-    // Under KRaft the survivors' eligibility ends only when they are back (KIP-966): there it is told half-way.
     expect(result).toMatchObject({
-      exit: mode === 'zookeeper' ? 'approvalMissing' : 'stopped',
+      exit: 'approvalMissing',
       why: expect.stringMatching(/lose-data.*--accept-loss orders:0/),
     })
-    if (mode === 'zookeeper') expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
+    expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     const drill = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(drill).toMatchObject({
-      exit: mode === 'zookeeper' ? 'stopped' : 'declined',
+      exit: 'stopped',
       why: expect.stringContaining('declined'),
     })
     expect(simulation.world.elections.filter(({ unclean }) => unclean)).toEqual([])
@@ -190,10 +189,8 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
       outcome: 'unverified',
       why: expect.stringContaining('at least 0 acknowledged records, possibly more'),
     })
-    expect(result.gates.filter(({ effect }) => effect === 'lose-data').map(({ challenge }) => challenge)).toEqual([
-      'unknown',
-      'unknown',
-      'unknown',
+    expect(result.gates.filter(({ effect }) => effect === 'lose-data')).toMatchObject([
+      { challenge: 'unknown', requires: { acceptLoss: ['events-0', 'events-1', 'events-2'] } },
     ])
     expect(simulation.world.elections.filter(({ unclean }) => unclean).map(({ leader }) => leader)).toEqual([2, 2, 2])
     expect(simulation.world.partitions().map(({ replicas }) => replicas.join())).toEqual(['1,2,3', '2,3,1', '3,1,2'])

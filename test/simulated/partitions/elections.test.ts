@@ -187,7 +187,10 @@ it('calls the last leader by that name after its crash, and ends early with the 
   emptySimDisk(simulation.state, getBroker(simulation, 2))
   getDisasters(simulation).ail(getBroker(simulation, 4).name, 'read-only')
 
-  const { why, text } = await recover(simulation, 'multi-broker')
+  // An unattended run foresees this loss. One that asks only at the election has made its starts by then.
+  expect(await recover(simulation, 'multi-broker')).toMatchObject({ exit: 'approvalMissing' })
+  const { ask } = createGrantApprover({ allow: ['restart', 'change'], confirm: null, acceptLoss: [] }, 'simulated')
+  const { why, text } = await recover(simulation, 'multi-broker', [], { approver: { ask } })
   expect(text).toContain('broker 5 was the last leader, but Kafka no longer trusts it after its crash')
   expect(text).not.toContain('which is not in the last known ISR')
   expect(why).toMatch(/--allow lose-data.*A start has failed: kafka4/s)

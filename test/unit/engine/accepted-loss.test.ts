@@ -76,7 +76,7 @@ describe('the partitions whose data loss the operator must accept', () => {
       '--accept-loss all if the loss does not cover the whole backup',
       false,
       ['all'],
-      '--accept-loss orders:0 --accept-loss orders:1',
+      '--accept-loss orders:0-2 --accept-loss bills:0',
     ],
     ['a list that lacks one partition', true, PARTITIONS.slice(1), '--accept-loss all'],
     ['an empty list', true, [], '--accept-loss all'],

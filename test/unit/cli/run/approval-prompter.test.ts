@@ -154,15 +154,15 @@ describe('the approval prompts for a list of planned changes', () => {
     expect((await approver.ask(yes, interruption.signal, planOf([yes, type]))).approved).toBe(false)
   })
 
-  it('shorten a long plan to one screen, but first print the full list of data losses', async () => {
+  it('shorten a long plan, and print a long list of losses once and in full', async () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
     const losses = Array.from({ length: 200 }, (_, at) => `orders-${at} loses records`)
     const gate: AskedGate = { ...type, text: [...type.text, ...losses] }
     await approver.ask(gate, interruption.signal, planOf([gate, ...Array<AskedGate>(30).fill(yes), type]))
-    const [before = '', screen = ''] = shown().split('Plan: 32 changes')
-    for (const loss of losses) expect(before).toContain(loss)
-    expect(screen).toMatch(/27 more \(\? lists them\): 26 restart, 1 stop[\s\S]*more lines[\s\S]*orders-199/)
-    expect(screen.split('? Type')[0]?.split('\n').length).toBeLessThan(22)
+    const [plan = '', text = '', reminder = '', ...more] = shown().split('? Type')[0]?.split('Change: ') ?? []
+    expect(plan).toMatch(/^Plan: 32 changes\n(.*\n){5}.*27 more \(\? lists them\): 26 restart, 1 stop\n$/)
+    expect(text).toBe(`${gate.text.join('\n  ')}\n`)
+    expect([reminder, more]).toEqual([`${gate.text[0]}\n`, []])
   })
 
   it('show the commands of a change and the safety checks that it passed after the answer "?"', async () => {
@@ -216,6 +216,20 @@ describe('the prompt to accept a data loss', () => {
     const { approver, interruption, shown } = atTerminal([ENTER])
     await approver.ask(gate, interruption.signal)
     expect(shown().split('? Type')[0]).toBe(`${loss}\nChange: restore it\n  more\n`)
+  })
+
+  it('keeps the loss next to the question if a long text has pushed it off the screen', async () => {
+    const { approver, interruption, shown } = atTerminal([ENTER])
+    await approver.ask({ ...gate, text: [...gate.text, ...Array<string>(30).fill('a topic')] }, interruption.signal)
+    expect(shown().split('? Type')[0]).toBe(`${loss}\nChange: restore it\n  more\n${'  a topic\n'.repeat(30)}${loss}\n`)
+  })
+
+  it('shows what single partitions lose only after the answer "?"', async () => {
+    const { approver, interruption, shown } = atTerminal([`?${ENTER}`, ENTER])
+    const details = [{ partition: 'orders-3', maxRecords: 0, text: 'orders-3: broker 2 has the most records' }]
+    await approver.ask({ ...gate, details }, interruption.signal)
+    expect(shown().split('? Type')[0]).not.toContain('orders-3')
+    expect(shown()).toContain(details[0]?.text)
   })
 
   it.each([

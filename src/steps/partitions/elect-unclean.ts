@@ -1,0 +1,246 @@
+// Elects leaders for the partitions that no broker can lead without losing records. The loss is one decision: kdr asks
+// once for all these partitions (unclean-question.ts), and then elects the replicas with the most records in batches
+// (elect-replica.ts). A fresh survey guards each batch. If it differs from what the operator has approved, kdr asks
+// again for the partitions that are left.
+
+import { inChunks } from '../../collections.ts'
+import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
+import { isSameTarget } from '../../engine/journal-values.ts'
+import {
+  type ActWorld,
+  act,
+  type Decision,
+  type ForEachPart,
+  forEach,
+  type Guard,
+  type GuardRefusal,
+  type Step,
+  type StepProgress,
+  type StepResolution,
+} from '../../engine/step.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy, sortIds } from '../../judgement/findings.ts'
+import { defineGuard } from '../../judgement/guards/define.ts'
+import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { describeRemoteLoss } from '../../judgement/loss/tiering.ts'
+import {
+  formatRecordRange,
+  isDataProvenLost,
+  listLiveReplicas,
+  type UncleanElection,
+} from '../../judgement/plans/unclean-election.ts'
+import { kdr, type Message } from '../../model/advice.ts'
+import { nameBrokers } from '../../model/broker-names.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
+import { BLANK_DISK_GUARD } from '../../model/guards.ts'
+import { listElectableReplicas } from '../../model/partitions.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
+import { projectElectedLeaders } from '../../survey/projection.ts'
+import { minutes, seconds } from '../../units.ts'
+import {
+  electChosenLeaders,
+  findPartitionRow,
+  formatElectionCommands,
+  MAX_PARTITIONS_PER_REQUEST,
+  restoreReplicaOrder,
+} from './elect-replica.ts'
+import {
+  getVerdictName,
+  judgePartitions,
+  LEADERLESS_ASPECTS,
+  type LeaderlessInputs,
+  type LeaderlessVerdicts,
+} from './leaderless.ts'
+import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
+import {
+  describeUncleanLosses,
+  namePartitions,
+  type OfferedElection,
+  previewUncleanElections,
+  sumAcknowledgedLoss,
+} from './unclean-question.ts'
+
+interface UncleanTarget {
+  readonly elections: readonly OfferedElection[]
+}
+
+/**
+ * Refuses an unclean election unless its reasons still hold: the partition has no leader, the disks of its last known
+ * ISR are lost, and the controller would elect the chosen broker. The refusal cannot be overridden with --force.
+ */
+const checkStillLost = (now: Survey, election: UncleanElection, gone: readonly number[]): GuardRefusal | null => {
+  const { name, candidate, reordered } = election
+  const refuse = (because: string, instead: Message) => buildRefusal(BLANK_DISK_GUARD, because, [name], instead)
+  const row = findPartitionRow(now, election)
+  if (row === undefined) return buildUnknownRefusal(BLANK_DISK_GUARD, 'the partition could not be read', [name])
+  if (row.leader >= 0) return refuse('it has a leader', kdr('diagnose'))
+
+  const lastKnownIsr = listElectableReplicas(row)
+  if (lastKnownIsr === null)
+    return buildUnknownRefusal(BLANK_DISK_GUARD, 'its last known ISR could not be read', [name])
+
+  const withDisk = lastKnownIsr.filter((id) => !isDataProvenLost(now, id, gone))
+  if (withDisk.length > 0)
+    return refuse(
+      `broker ${joinTruncated(withDisk)} may lead the partition without loss, and its disk may still exist`,
+      `start broker ${joinTruncated(withDisk)}, or, if it will never come back, name it with --gone`,
+    )
+
+  const live = listLiveReplicas(now, row)
+  // The controller elects the first live replica. If kdr reorders the replicas, the candidate only has to be live.
+  const [first] = reordered === null ? live : live.filter((id) => id === candidate.broker)
+  if (first === candidate.broker) return null
+
+  const elected = live[0] === undefined ? 'no broker' : `broker ${live[0]}`
+  return refuse(
+    `the controller would now elect ${elected}, not broker ${candidate.broker}`,
+    'start the recovery again: kdr then judges the partition again',
+  )
+}
+
+const listGuards = ({ outage }: LeaderlessInputs): readonly Guard<UncleanTarget>[] => [
+  hasQuorumGuard(),
+  defineGuard<UncleanTarget, 'partitions' | 'brokers'>({
+    name: BLANK_DISK_GUARD,
+    needs: ['partitions', 'brokers'],
+    check: (now, { elections }) => elections.map((election) => checkStillLost(now, election, outage.value().gone)),
+  }),
+  noReassignmentGuard(({ elections }) => elections.flatMap(({ name, reordered }) => (reordered === null ? [] : name))),
+]
+
+/** Judges the `planned` partitions again, and returns the verdicts of those that still have no leader. */
+const judgeAgain = async (
+  world: ReadWorld,
+  now: Survey,
+  planned: readonly UncleanElection[],
+  inputs: LeaderlessInputs,
+) => {
+  await inputs.disks.refresh(world, now, [])
+  const names = new Set(planned.map(({ name }) => name))
+  return judgePartitions(now, inputs).filter((verdict) => names.has(getVerdictName(verdict)))
+}
+
+const resolveElections = async (
+  world: ReadWorld,
+  now: Survey,
+  planned: readonly UncleanElection[],
+  inputs: LeaderlessInputs,
+): Promise<StepResolution<UncleanTarget>> => {
+  if (!hasFacts(now, 'partitions', 'members', 'brokers')) return explainUnread(now, 'partitions', 'members', 'brokers')
+  const verdicts = await judgeAgain(world, now, planned, inputs)
+  if (verdicts.length === 0)
+    return { nothing: `${namePartitions(planned)} ${planned.length === 1 ? 'has' : 'have'} a leader` }
+  const stuck = verdicts.flatMap((each) => (each.can === 'unclean' ? [] : `${each.name}: ${each.because}`))
+  if (stuck.length > 0) return { blocked: joinTruncated(stuck, 3), hint: kdr('diagnose') }
+
+  const elections = verdicts.flatMap((each) => (each.can === 'unclean' ? each.election : []))
+  return {
+    target: { elections: elections.map((each) => ({ ...each, remoteLoss: describeRemoteLoss(now, each.topic) })) },
+  }
+}
+
+/** Whether a fresh survey leads to exactly these elections, and no guard refuses them. */
+const isStillAsApproved = async (
+  world: ReadWorld,
+  batch: UncleanTarget,
+  inputs: LeaderlessInputs,
+): Promise<boolean> => {
+  const now = await world.survey([...LEADERLESS_ASPECTS, 'reassigning'])
+  const fresh = await resolveElections(world, now, batch.elections, inputs)
+  if (!('target' in fresh) || !isSameTarget(fresh.target, batch)) return false
+  return listGuards(inputs).every((guard) => guard.check(now, batch).length === 0)
+}
+
+const electInBatches = async (
+  world: ActWorld,
+  { elections }: UncleanTarget,
+  inputs: LeaderlessInputs,
+  signal: AbortSignal,
+): Promise<void> => {
+  let done = 0
+  for (const batch of inChunks(elections, MAX_PARTITIONS_PER_REQUEST)) {
+    // The engine has just checked the first batch. After this error, it judges the rest again, and asks for it.
+    if (done > 0 && !(await isStillAsApproved(world, { elections: batch }, inputs)))
+      throw new OutdatedGuardsError('the partitions have changed since the approval', { code: 'not-elected' })
+    await electChosenLeaders(world, batch, signal)
+    done += batch.length
+    world.reportProgress({ detail: 'electing leaders', measure: { done, total: elections.length, unit: 'partitions' } })
+  }
+}
+
+const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress => {
+  if (!now.partitions.known)
+    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  const rows = elections.map((election) => ({ election, row: findPartitionRow(now, election) }))
+  const nameRows = (some: typeof rows) => joinTruncatedBy(some, ({ election }) => election.name)
+
+  const unread = rows.filter(({ row }) => row === undefined)
+  if (unread.length > 0) return { state: 'unknown', detail: `${nameRows(unread)} could not be read` }
+  // Report `not-started` even if some are elected, so that kdr offers the step again for the rest after a crash.
+  const left = rows.filter(({ election, row }) => row && (row.leader < 0 || row.leaderEpoch <= election.leaderEpoch))
+  if (left.length > 0) return { state: 'not-started', detail: `no leader yet: ${nameRows(left)}` }
+
+  const leaders = nameBrokers(sortIds(new Set(rows.flatMap(({ row }) => row?.leader ?? []))), 'leads', 'lead')
+  const lost = formatRecordRange(sumAcknowledgedLoss(elections))
+  return { state: 'done', detail: `${leaders} ${namePartitions(elections)}; acknowledged records lost: ${lost}` }
+}
+
+/** Builds the step that makes the unclean elections. It judges the `planned` partitions again. */
+const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Step =>
+  act<UncleanTarget>({
+    id: 'elect-unclean',
+    title: 'Elect leaders outside the last known ISR and lose the records they lack',
+    brief: true,
+    why:
+      'Every broker that could lead without loss has lost its data. ' +
+      'The partitions have no leader until other brokers are elected.',
+    effect: 'lose-data',
+    aspects: ['partitions'],
+    budget: { expected: seconds(5), deadline: minutes(20) },
+    guards: listGuards(inputs),
+    losses: ({ elections }) => describeUncleanLosses(elections),
+    resolve: async (world) => resolveElections(world, await world.survey(LEADERLESS_ASPECTS), planned, inputs),
+    preview: ({ elections }, commands) => ({
+      ...previewUncleanElections(elections, planned),
+      commands: formatElectionCommands(commands, elections),
+    }),
+    act: (world, target, signal) => electInBatches(world, target, inputs, signal),
+    expect: (now, { elections }) =>
+      projectElectedLeaders(
+        now,
+        elections.map((election) => ({ ...election, leader: election.candidate.broker })),
+      ),
+    done: checkElected,
+  })
+
+/** Builds the step that cancels the reassignments which would prevent these elections. */
+const cancelMovesOf = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Step =>
+  cancelMovesBeforeElection(async (world) => {
+    const verdicts = await judgeAgain(world, await world.survey(LEADERLESS_ASPECTS), planned, inputs)
+    // Cancel nothing if another replica has a longer log. Cancelling a reassignment deletes the added replicas, and
+    // could delete that log before the operator has accepted its loss.
+    return verdicts.flatMap((each) =>
+      each.can === 'unclean' && each.election.longer.length === 0
+        ? { ...each.election, leader: each.election.candidate.broker }
+        : [],
+    )
+  })
+
+/** The loop has at most one item, so that a team's own steps at these steps run only if there are such elections. */
+export const electUncleanLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs): ForEachPart => {
+  const listSteps = (planned: readonly UncleanElection[]) => [
+    cancelMovesOf(planned, inputs),
+    electWithLoss(planned, inputs),
+    restoreReplicaOrder(planned),
+  ]
+  return forEach({
+    id: 'lost',
+    title: 'If there are partitions that no broker can lead without loss',
+    sample: () => listSteps([]),
+    items: () => {
+      const planned = judged.valueOrNull()?.elections ?? []
+      // Journals up to kdr 0.8.0 have one item for each partition. No partition has this key as its name.
+      return planned.length === 0 ? [] : [{ key: 'all', title: namePartitions(planned), parts: listSteps(planned) }]
+    },
+  })
+}

@@ -1,0 +1,164 @@
+// The loss of many partitions is one decision: one question, a screen that grows with the topics, and a fresh survey
+// before each batch of elections.
+import { describe, expect, it } from 'vitest'
+import { clearSimElr } from '../../../src/adapters/simulated/controller.ts'
+import { emptySimDisk } from '../../../src/adapters/simulated/disks.ts'
+import type { SimNode } from '../../../src/adapters/simulated/state.ts'
+import { parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
+import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
+import type { RunDeps, RunResult } from '../../../src/engine/interaction.ts'
+import { executeRun } from '../../../src/engine/runner.ts'
+import { MAX_PARTITIONS_PER_REQUEST } from '../../../src/steps/partitions/elect-replica.ts'
+import { seconds } from '../../../src/units.ts'
+import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
+import { getDisasters } from '../disasters.ts'
+import { composeRun, openSimulation } from '../harness.ts'
+import type { Simulation } from '../simulation.ts'
+import { openStaggeredOutage } from '../staggered-outage.ts'
+import { transcribeDryRun, transcribeLog, transcribeRun } from '../transcript.ts'
+
+/** Every partition needs an unclean election. The two surviving replicas of each have all its records. */
+const openLostIsr = async (mode: 'zookeeper' | 'kraft', topicCount: number, partitions: number) => {
+  const topics = Array.from({ length: topicCount }, (_, index) => ({
+    name: `topic${index}`,
+    partitions,
+    configs: { 'min.insync.replicas': '2' },
+  }))
+  const simulation = openSimulation({ mode, topics })
+  const record = { key: null, value: Buffer.from('paid') }
+  for (let partition = 0; partition < Math.min(partitions, 30); partition += 1)
+    await simulation.write.kafka.append({ topic: 'topic1', partition }, [record], NO_ABORT)
+  await simulation.faults.inject('lose-isr', {}, NO_ABORT)
+  return simulation
+}
+
+const compose = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
+  composeRun(simulation, {
+    scenario: multiBrokerRunbook,
+    approver: createDrillApprover(true),
+    pace: { poll: seconds(10), heartbeat: seconds(60) },
+    ...given,
+  }).deps
+
+const listLossGates = ({ gates }: RunResult) => gates.filter(({ effect }) => effect === 'lose-data')
+
+const listElected = ({ world }: Simulation) =>
+  world.elections.filter(({ unclean }) => unclean).map(({ topic, partition }) => `${topic}-${partition}`)
+
+/** Returns write ports that call `happen` once the first request for elections is answered. */
+const afterFirstBatch = ({ write }: Simulation, happen: () => unknown): RunDeps<never>['write'] => {
+  let isDue = true
+  const electLeaders: typeof write.kafka.electLeaders = async (...request) => {
+    const refused = await write.kafka.electLeaders(...request)
+    if (isDue) await happen()
+    isDue = false
+    return refused
+  }
+  return { ...write, kafka: { ...write.kafka, electLeaders } }
+}
+
+describe('2,000 partitions in 20 topics that need an unclean election', () => {
+  it('take one question and at most 150 lines, in the dry run, at a terminal and in a log', async () => {
+    const simulation = await openLostIsr('kraft', 20, 100)
+    const dryRun = await transcribeDryRun(compose(simulation))
+    const { lines, events, result } = await transcribeRun(compose(simulation))
+
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(listElected(simulation)).toHaveLength(2000)
+    expect(listLossGates(result)).toMatchObject([{ challenge: '0', details: { length: 2000 } }])
+    expect(result.lossAccepted).toHaveLength(2000)
+    for (const screen of [dryRun.lines, lines, await transcribeLog(events)]) {
+      expect(screen.length).toBeLessThanOrEqual(150)
+      expect(screen.join('\n').length).toBeLessThanOrEqual(150 * 80)
+      expect(screen.filter((line) => / topic\d+ +100 {9}(0|unknown) +unknown$/.test(line))).toHaveLength(20)
+    }
+    const lastScreen = lines.slice(0, lines.findIndex((line) => line.includes('? Type 0')) + 1).slice(-24)
+    expect(lastScreen.join('\n')).toMatch(/Topic +Partitions +Lost with acks=all.*Records of 2000 partitions in 20/s)
+  })
+})
+
+it('sums up by topic what an election by the logs loses, and lists the partitions in its details', async () => {
+  const simulation = await openLostIsr('kraft', 2, 6)
+  clearSimElr(simulation.state.topics.values())
+  getDisasters(simulation).format('kafka3')
+  const [gate, ...more] = listLossGates(await executeRun(compose(simulation)))
+  expect([gate?.details?.length, more]).toEqual([12, []])
+  expect(gate?.text.join('\n')).toMatch(/^topic1 +6 +unknown +unknown\nfor example, topic0-0: /m)
+})
+
+describe('elections in several batches', () => {
+  const REST = 2
+  const openTwoBatches = () => openLostIsr('zookeeper', 2, (MAX_PARTITIONS_PER_REQUEST + REST) / 2)
+
+  it('are resumed after a kill between two batches, with a question about the rest', async () => {
+    const first = await openTwoBatches()
+    const write = afterFirstBatch(first, first.kill)
+    await expect(executeRun(compose(first, { write }))).rejects.toThrow('killed')
+    expect(listElected(first)).toHaveLength(MAX_PARTITIONS_PER_REQUEST)
+
+    const second = first.reboot()
+    const [run = ''] = second.store.list()
+    const result = await executeRun(compose(second, { takeOver: run }), run)
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(listLossGates(result).map(({ requires }) => requires.acceptLoss)).toEqual([['topic1-499', 'topic1-500']])
+    expect(listElected(second)).toHaveLength(MAX_PARTITIONS_PER_REQUEST + REST)
+    expect(result.lossAccepted).toHaveLength(MAX_PARTITIONS_PER_REQUEST + REST)
+  })
+
+  it('stop for a new question if the loss of a later batch has grown', async () => {
+    const simulation = await openTwoBatches()
+    const write = afterFirstBatch(simulation, async () => {
+      getDisasters(simulation).cutPower(['kafka2'])
+      emptySimDisk(simulation.state, simulation.state.broker(2) as SimNode)
+      await simulation.clock.sleep(seconds(30))
+    })
+    const approver = createDrillApprover(true)
+    const result = await executeRun(
+      compose(simulation, {
+        write,
+        approver: {
+          ask: (gate, ...rest) => (gate.challenge === 'unknown' ? createDrillApprover() : approver).ask(gate, ...rest),
+        },
+      }),
+    )
+    expect(result, result.why).toMatchObject({ outcome: 'stopped', why: expect.stringContaining('declined') })
+    expect(listLossGates(result).map(({ challenge }) => challenge)).toEqual(['0', 'unknown'])
+    const [before, after] = listLossGates(result)
+    expect(before?.details?.at(-1)).toMatchObject({ partition: 'topic1-500', maxRecords: 0 })
+    expect(after?.details?.at(-1)).toMatchObject({ partition: 'topic1-500', maxRecords: null })
+    expect(after?.text.join('\n')).toContain('the loss has grown since kdr first counted it')
+    expect(listElected(simulation)).toHaveLength(MAX_PARTITIONS_PER_REQUEST)
+  })
+})
+
+describe.each(['zookeeper', 'kraft'] as const)(
+  'the approvals that an unattended run in a %s cluster asks for',
+  (mode) => {
+    it.each([
+      [
+        'the last in-sync replica has lost its disk',
+        () => openLostIsr(mode, 2, 6),
+        'topic0:0-5 --accept-loss topic1:0-5',
+      ],
+      ['the brokers have died in turn', async () => (await openStaggeredOutage(mode)).simulation, 'events:0-2'],
+    ])('are complete before its first change if %s', async (_, open, partitions) => {
+      const simulation = await open()
+      const changesBefore = simulation.world.effects.length
+      const none = createGrantApprover({ allow: [], confirm: null, acceptLoss: [] }, 'simulated')
+      const { exit, why } = await executeRun(compose(simulation, { approver: none }))
+      expect([exit, simulation.world.effects.length]).toEqual(['approvalMissing', changesBefore])
+      expect(why).toContain(`--accept-loss ${partitions}`)
+
+      const grants = {
+        allow: /--allow (\S+)/.exec(why)?.[1]?.split(',') as never,
+        confirm: 'simulated',
+        acceptLoss: [...why.matchAll(/--accept-loss (\S+)/g)].flatMap(
+          ([, text = '']) => parsePartitionRanges(text) ?? [],
+        ),
+      }
+      await executeRun(compose(simulation, { approver: createGrantApprover(grants, 'simulated') }))
+      expect(simulation.world.partitions().filter(({ isr }) => isr.length < 3)).toEqual([])
+    })
+  },
+)

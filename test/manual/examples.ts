@@ -3,24 +3,20 @@
 import { scanBackupStore } from '../../src/backup/read/catalog.ts'
 import { formatAssessment } from '../../src/cli/commands/assess/output.ts'
 import { formatBackupList, toBackupListRow } from '../../src/cli/commands/backup/output.ts'
-import { formatReadiness } from '../../src/cli/commands/readiness/readiness.ts'
 import { formatChallenge, formatChange, formatPlan } from '../../src/cli/output/question.ts'
 import { formatRunEnding } from '../../src/cli/output/run-messages.ts'
 import { loadTextStyle } from '../../src/cli/output/text.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import type { Approver, RunDeps } from '../../src/engine/interaction.ts'
 import { executeRun } from '../../src/engine/runner.ts'
-import { checkReadiness } from '../../src/judgement/readiness/readiness.ts'
 import { spellCommands } from '../../src/model/advice.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { SCENARIOS } from '../../src/scenarios/index.ts'
 import { loadRunbook } from '../../src/scenarios/shared/scenario.ts'
 import { assessLosses } from '../../src/steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
-import { hours, minutes, seconds } from '../../src/units.ts'
+import { minutes, seconds } from '../../src/units.ts'
 import { NO_ABORT } from '../helpers/no-abort.ts'
-import { makeReadyFacts } from '../helpers/readiness.ts'
-import { asKnown, SURVEY_TIME } from '../helpers/survey.ts'
 import { openBackedUpCluster } from '../simulated/complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../simulated/harness.ts'
 import { SimPair } from '../simulated/pair.ts'
@@ -108,17 +104,6 @@ export const EXAMPLES: Readonly<Record<string, () => Promise<readonly string[]>>
         { backup: null, missing: [], uncompared: [] },
         { because: null, commands: ports.platform.commands, style, columns: COLUMNS },
       ),
-    )
-  },
-
-  readiness: async () => {
-    const backups = asKnown({ last: { name: 'nightly', at: SURVEY_TIME - hours(30) }, verified: null })
-    return formatReadiness(
-      'prod',
-      spellCommands(checkReadiness(makeReadyFacts({ backups }), [])),
-      style,
-      COLUMNS,
-      false,
     )
   },
 }

@@ -3,7 +3,6 @@
 import { type Command, Help, type Option } from 'commander'
 import { findVariant, loadCommandTree } from '../../src/cli/command-loader.ts'
 import { GLOSSARY } from '../../src/cli/commands/help.ts'
-import { wrapText } from '../../src/cli/output/text.ts'
 import { buildCommandTree } from '../../src/cli/tree.ts'
 import { groupBy } from '../../src/collections.ts'
 import { buildConfigJsonSchema, type SchemaNode } from '../../src/config/json-schema.ts'
@@ -40,11 +39,9 @@ const SHARED_FROM_COMMANDS = 4
 
 const help = new Help()
 const listFlags = (command: Command): readonly Option[] => command.options.filter(({ hidden }) => !hidden)
-/** More choices than this go below the table, in which every row is as wide as the widest. */
+/** A row lists no more choices than this. Only `--fault` has more, and its meaning says what lists them. */
 const MAX_CHOICES_IN_ROW = 12
 const hasManyChoices = ({ argChoices = [] }: Option): boolean => argChoices.length > MAX_CHOICES_IN_ROW
-const formatChoices = ({ long = '', argChoices = [] }: Option): string =>
-  wrapText(`The choices of ${code(long)}: ${argChoices.map(code).join(', ')}.`, 120).join('\n')
 const toFlagRow = (flag: Option): readonly string[] => [
   code(flag.flags),
   hasManyChoices(flag) ? flag.description : help.optionDescription(flag),
@@ -82,7 +79,6 @@ const formatCommand = (command: Command, sharedKeys: ReadonlySet<string>): reado
     ...(syntax === name ? [] : [`\`\`\`text\n${syntax}\n\`\`\``]),
     `${escapeMarkdown(capitalize(command.description()))}.`,
     ...(rows.length > 0 ? [formatTable(['Argument or flag', 'Meaning'], rows)] : []),
-    ...listFlags(command).filter(hasManyChoices).map(formatChoices),
     ...(scenarioRows.length > 0 ? [formatTable(['Scenario', 'Flag', 'Meaning in this scenario'], scenarioRows)] : []),
     ...(shared.length > 0
       ? [`[Shared flags](#shared-flags): ${shared.map(({ long = '' }) => code(long)).join(', ')}.`]

@@ -14,10 +14,11 @@ import { joinTruncated } from '../judgement/findings.ts'
 import { getRegistryView } from '../judgement/schema-registry.ts'
 import { explainUnread, listAllBrokerIds, type SurveyWith } from '../model/facts.ts'
 import { isKnownTrue, valueOrSafeChoice } from '../model/known.ts'
+import { onRefusal } from '../model/missed-answers.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import {
   describeSchemaVersion,
-  isCanarySubject,
+  isIdPlaceholder,
   isOwnSubject,
   type RegistryView,
   type SchemaManifest,
@@ -110,20 +111,30 @@ const registerDrillSchemas = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const subjects = await ports.registry.subjects(url, { deleted: true }, signal)
-  // A "canary" subject is a temporary one of kdr's own tests, and does not count.
-  if (subjects.some((subject) => !isCanarySubject({ subject }))) return
-  await registry.setMode(url, null, 'IMPORT', signal)
-  for (const each of DRILL_SCHEMA_VERSIONS) await registry.importVersion(url, each, signal)
+  if (subjects.some((subject) => !isOwnSubject({ subject }))) return
+
+  // Mode IMPORT would remove the placeholder with which a restore has skipped ids. Some registries refuse that mode.
+  const isImporting =
+    !subjects.some((subject) => isIdPlaceholder({ subject })) &&
+    (await registry.setMode(url, null, 'IMPORT', signal).then(
+      () => true,
+      onRefusal(signal, () => false),
+    ))
+  for (const each of DRILL_SCHEMA_VERSIONS)
+    await (isImporting
+      ? registry.importVersion(url, each, signal)
+      : registry.addVersion(url, each.subject, each, signal))
   for (const each of DRILL_SCHEMA_VERSIONS)
     if (each.deleted) await registry.deleteVersion(url, each.subject, each.version, signal)
   await registry.setConfig(url, CUSTOMER_REFERENCE.subject, { compatibilityLevel: 'FULL' }, signal)
-  await registry.setMode(url, null, 'READWRITE', signal)
+  if (isImporting) await registry.setMode(url, null, 'READWRITE', signal)
 }
 
-/** Creates a topic with two records that use the drill's schemas, unless it already exists. */
+/** Creates a topic with a record for each of the two versions of the drill's orders, unless it already exists. */
 const sendRecords = async (
   { ports, write: { probe } }: DrillDeps,
   healthy: SurveyWith<'brokers'>,
+  [firstId, secondId]: readonly [number, number],
   signal: AbortSignal,
 ): Promise<void> => {
   const brokers = listAllBrokerIds(healthy)
@@ -138,7 +149,7 @@ const sendRecords = async (
   )
 
   // These are the Avro bytes of `{ id: "a1" }` and `{ id: "a2", note: "" }`.
-  const records = [encodeWireFormat(107, 4, 97, 49), encodeWireFormat(109, 4, 97, 50, 0)].map((value) => ({
+  const records = [encodeWireFormat(firstId, 4, 97, 49), encodeWireFormat(secondId, 4, 97, 50, 0)].map((value) => ({
     key: null,
     value,
   }))
@@ -227,9 +238,10 @@ export const prepareDrillSchemas =
 
     await registerDrillSchemas(deps, url, signal)
     const manifest = await exportWhenComplete(deps, view, healthy, signal)
-    // In a registry with schemas of its own, the ids of the drill's records would mean other schemas, or none.
-    const hasDrillSchemas = manifest.versions.some(({ subject }) => subject === ORDERS_SUBJECT)
-    if (hasDrillSchemas) await sendRecords(deps, healthy, signal)
+    // A registry with schemas of its own has none that fit the drill's records.
+    const [first, second] = manifest.versions.filter(({ subject }) => subject === ORDERS_SUBJECT)
+    const hasDrillSchemas = first !== undefined && second !== undefined
+    if (hasDrillSchemas) await sendRecords(deps, healthy, [first.id, second.id], signal)
     const text = serializeSchemaManifest(manifest)
     const versions = manifest.versions.filter((each) => !isOwnSubject(each))
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }

@@ -147,6 +147,8 @@ export interface SchemaRegistryWriter {
   setConfig(url: string, subject: string | null, config: SubjectConfig, signal: AbortSignal): Promise<void>
   /** With its original id and version, only in mode IMPORT. */
   importVersion(url: string, version: SchemaVersion, signal: AbortSignal): Promise<void>
+  /** Registers the subject's next version as a client would, under an id that the registry chooses. */
+  addVersion(url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<void>
   /** A soft deletion: the version is no longer listed, its id stays. */
   deleteVersion(url: string, subject: string, version: number, signal: AbortSignal): Promise<void>
 }

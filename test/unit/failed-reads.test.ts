@@ -59,6 +59,7 @@ const HARMLESS: Readonly<Record<string, readonly string[]>> = {
     'backup/restore/shard-lease.ts',
     'backup/runs/sharing.ts',
     ...Array(2).fill('cli/wiring/cluster-addresses.ts'),
+    'drill/prepare.ts',
   ],
 }
 

@@ -219,6 +219,19 @@ const createReader = (send: SendRequest): SchemaRegistryReader => ({
   },
 })
 
+/** Registers a schema under an id that the registry chooses, and returns that id. */
+const postVersion = async (
+  send: SendRequest,
+  baseUrl: string,
+  subject: string,
+  schema: SchemaText,
+  signal: AbortSignal,
+) => {
+  const path = `${getSubjectPath(subject)}/versions`
+  const response = await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal)
+  return validateResponse(path, IdSchema, response).id
+}
+
 const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
   setMode: async (baseUrl, subject, mode, signal) => {
     await send(baseUrl, { method: 'PUT', path: getSettingPath('mode', subject), body: { mode } }, signal)
@@ -242,6 +255,8 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
         hint: 'this registry does not keep ids on import. Stop here: consumers would decode records with wrong schemas',
       })
   },
+  addVersion: async (baseUrl, subject, schema, signal) =>
+    void (await postVersion(send, baseUrl, subject, schema, signal)),
   deleteVersion: async (baseUrl, subject, version, signal) => {
     await send(baseUrl, { method: 'DELETE', path: `${getSubjectPath(subject)}/versions/${version}` }, signal)
   },
@@ -263,12 +278,7 @@ const deleteIfPresent = (send: SendRequest, baseUrl: string, path: string, signa
 const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   register: async (baseUrl, subject, schema, signal) => {
     requireCanarySubject(subject)
-    const path = `${getSubjectPath(subject)}/versions`
-    return validateResponse(
-      path,
-      IdSchema,
-      await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal),
-    ).id
+    return postVersion(send, baseUrl, subject, schema, signal)
   },
   configure: async (baseUrl, subject, level, signal) => {
     requireCanarySubject(subject)

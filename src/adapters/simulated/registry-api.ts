@@ -318,6 +318,8 @@ export const createSimRegistryWriter = ({
       write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) =>
         leader.importVersion(version),
       ),
+    addVersion: (url, subject, schema, signal) =>
+      write('addVersion', url, signal, `register ${subject}`, (leader) => void leader.register(subject, schema)),
     deleteVersion: (url, subject, version, signal) =>
       write('deleteVersion', url, signal, `delete ${subject} ${version}`, (leader) =>
         leader.deleteVersion(subject, version),

@@ -157,4 +157,13 @@ export const pickRegistryReader = (registry: SchemaRegistryReader): SchemaRegist
 export const pickRegistryWriter = (
   registry: SchemaRegistryWriter & SchemaRegistryProbe,
 ): SchemaRegistryWriter & SchemaRegistryProbe =>
-  pick(registry, ['setMode', 'setConfig', 'importVersion', 'deleteVersion', 'register', 'configure', 'remove'])
+  pick(registry, [
+    'setMode',
+    'setConfig',
+    'importVersion',
+    'addVersion',
+    'deleteVersion',
+    'register',
+    'configure',
+    'remove',
+  ])

@@ -9,6 +9,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import type { Effect } from '../../../src/engine/step.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { known, unknown } from '../../../src/model/known.ts'
+import { planIdSkip } from '../../../src/model/schemas/merge.ts'
 import { listManifestRecords, replaySchemaRecords } from '../../../src/model/schemas/records.ts'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import type { Fault } from '../../../src/ports/faults.ts'
@@ -17,6 +18,7 @@ import type { RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { exportSchemas } from '../../../src/survey/export-schemas.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
 import { projectRegistry } from '../../../src/survey/projection.ts'
+import { readSchemaVersions } from '../../../src/survey/read-schemas.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { registryRunbook } from '../../helpers/runbooks.ts'
 import { formatSchemaVersions, SAMPLE_VERSIONS } from '../../helpers/sample-schemas.ts'
@@ -350,6 +352,22 @@ describe('the default drill of the registry', () => {
       void (await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, [{ key, value: null }], NO_ABORT))
     const lost = expect.stringContaining('has lost 1 of 5 schemas: kdr-drill-basket 1 (id 112)')
     expect(await drill(simulation, loseSchema)).toMatchObject({ outcome: 'recovered', problems: [lost, lost] })
+  })
+
+  it('registers its schemas as a client would, if the registry refuses mode IMPORT', async () => {
+    const simulation = openSimulation({ registries: 2 })
+    const setMode = () => Promise.reject(new KdrError('Mode changes are not allowed', { code: 'registry-42205' }))
+    Object.assign(simulation.write.registry, { setMode })
+    expect(await drill(simulation)).toMatchObject({ result: 'PASS', problems: [] })
+    expect(await readServedVersions(simulation, FIRST)).toHaveLength(5)
+  })
+
+  it('passes twice on a registry that had only the placeholder of a restore, and keeps its ids skipped', async () => {
+    const simulation = openSimulation({ registries: 2 })
+    await simulation.write.kafka.append({ topic: '_schemas', partition: 0 }, planIdSkip([], 0).records, NO_ABORT)
+    for (const _ of [1, 2]) expect(await drill(simulation)).toMatchObject({ result: 'PASS', problems: [] })
+    const ids = (await readSchemaVersions(simulation.ports.registry, FIRST, NO_ABORT)).map(({ id }) => id)
+    expect(ids.map((id) => id > 1000)).toEqual(Array(5).fill(true))
   })
 
   it('passes on a registry that has schemas of its own, and adds none', async () => {

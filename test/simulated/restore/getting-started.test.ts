@@ -53,6 +53,13 @@ describe('kdr doctor', () => {
     expect(await run(5, `recover topic orders ${GRANTS}`)).toContain(`this restore needs: ${words}`)
   })
 
+  it('warns if kdr may not restore the topic of the Schema Registry', async () => {
+    const { state, run, write } = await stage()
+    await write.restore.createTopics([{ name: '_schemas', partitions: 1, replicationFactor: 3, configs: {} }], NO_ABORT)
+    state.security.may = (_, name, operation) => operation !== 'DELETE' || name !== '_schemas'
+    expect(await run(0, 'doctor')).toContain('would lack Delete on topic _schemas')
+  })
+
   it('passes a login that has every permission', async () => {
     const report = await (await stage()).run(0, 'doctor')
     expect(report).toMatch(

@@ -2,6 +2,7 @@
 // Kubernetes roles for a recovery and for running Jobs.
 //
 // A canary topic is a temporary topic with which kdr tests that records can be written and read.
+import { isRestoredTopic } from '../../../backup/protect/lost-cluster.ts'
 import { isUserTopic } from '../../../backup/resets/states.ts'
 import {
   type AclGrant,
@@ -12,6 +13,7 @@ import {
   listRestorePermissions,
   type RequiredPermission,
 } from '../../../backup/restore/permissions.ts'
+import { isSelectedForBackup } from '../../../backup/topic-selection.ts'
 import { compact, groupBy, unique } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
@@ -282,7 +284,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   )
 }
 
-/** Stands in for the topics of a cluster that has none yet. */
+/** Stands in for the topics of applications, if the cluster has none yet. */
 const SAMPLE_TOPIC = 'kdr-doctor-sample'
 
 /** Lists the permissions for the most that a restore or `kdr recover topic` may do to these topics and groups. */
@@ -291,7 +293,7 @@ const listFullRestorePermissions = (topics: readonly string[], groups: readonly 
   // A managed service grants no client permissions on the cluster.
   const onCluster = !isManagedService(survey)
   return listRestorePermissions({
-    topics: (topics.length > 0 ? topics : [SAMPLE_TOPIC]).map((name) => ({ name, ...work })),
+    topics: (topics.some(isUserTopic) ? topics : [...topics, SAMPLE_TOPIC]).map((name) => ({ name, ...work })),
     groups,
     listsGroups: onCluster,
     createsAcls: onCluster,
@@ -320,7 +322,7 @@ export const checkRestoreAcls = async (
 
   const { backup, clock } = world.ports
   const signal = clock.deadline(world.surveyTimeout, interrupt)
-  const topics = listTopicNames(survey).filter(isUserTopic)
+  const topics = listTopicNames(survey).filter((name) => isSelectedForBackup(name, []) && isRestoredTopic(name))
   try {
     const groups = await backup.groupNames(signal)
     const needs = listFullRestorePermissions(topics, groups, survey)

@@ -88,6 +88,10 @@ export class MissingLibraryError extends Error {
     'A copy from another machine works only with the same operating system, processor type and C library'
 }
 
+/** Returns what to do about an error, if it is one of kdr's own and says so. */
+export const errorHint = (error: unknown): Message | undefined =>
+  error instanceof KdrError || error instanceof MissingLibraryError ? error.hint : undefined
+
 /** Builds the error for a mistake in the command line or in a file that the operator wrote. Its exit code is 2. */
 export const usageError = (message: Message, hint: Message, code: ErrorCode = 'usage'): KdrError =>
   new KdrError(message, { code, exit: 'usage', hint })

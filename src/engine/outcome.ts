@@ -1,7 +1,7 @@
 // Defines how a step fails, and how such a failure ends a run. One exception type, `RunHalt`, carries the outcome of an
 // early end, so that every way out is journalled and mapped to an exit code in one place. A hint is the advice on what
 // the operator should do next.
-import { type ExitName, errorText, hasCode, KdrError } from '../errors.ts'
+import { type ExitName, errorHint, errorText, hasCode, KdrError } from '../errors.ts'
 import { type Message, spellCommands } from '../model/advice.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import { buildVerdict, type RunVerdict, SIGNAL_EXITS } from '../model/verdict.ts'
@@ -91,9 +91,7 @@ export const toResolutionFailure = (
 
 /** Builds a failure that keeps the hint and the exit code of the error behind it. */
 export const wrapStepError = (kind: StepFailure['kind'], why: string, error: unknown): StepFailure =>
-  error instanceof KdrError
-    ? new StepFailure(kind, why, error.hint, error.exit === 'failed' ? null : error.exit)
-    : new StepFailure(kind, why)
+  new StepFailure(kind, why, errorHint(error), error instanceof KdrError && error.exit !== 'failed' ? error.exit : null)
 
 /** The exit codes which promise that kdr has changed nothing. */
 export const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([

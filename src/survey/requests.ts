@@ -5,7 +5,7 @@
 // Some requests need the answers of others. So they go out in three "waves", each of which must end by its share of the
 // deadline. An error or a timeout becomes an unknown value with the reason, even if the client ignores its abort
 // signal.
-import { KdrError } from '../errors.ts'
+import { errorHint, KdrError } from '../errors.ts'
 import { type Known, known, unknownAfter, unknownBecause, type ValueSource } from '../model/known.ts'
 import type { Survey, SurveyAspect, UnfinishedCheck } from '../model/survey.ts'
 import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
@@ -85,7 +85,7 @@ export const readKnown = async <T>(
     return known(await readOrThrow(scope, Math.max(1, timeout), read, extend, explainTimeout), by)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
-    return unknownAfter(error, by, error instanceof KdrError ? error.hint : undefined)
+    return unknownAfter(error, by, errorHint(error))
   }
 }
 

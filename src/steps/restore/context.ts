@@ -46,6 +46,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { hours, MIB, minutes, plural } from '../../units.ts'
+import { requireLibraries } from './libraries.ts'
 import { createReadReporter, precheckReplacedTopics } from './precheck.ts'
 
 export type { ChosenBackup }
@@ -205,10 +206,12 @@ export const openChosenChain = async (
 
 /**
  * Throws unless the backup can be read. Steps call this before they delete a topic, because a resumed run has not read
- * the backup yet, and may have other keys or another store.
+ * the backup yet, and may have other keys, another store, or lack a compression library.
  */
 export const requireReadableChain = async (restore: RestoreContext, world: ReadWorld): Promise<void> => {
-  const chain = await openChosenChain(restore, world, world.clock.deadline(hours(24)))
+  const signal = world.clock.deadline(hours(24))
+  const chain = await openChosenChain(restore, world, signal)
+  await requireLibraries(world, chain, restore.options, signal)
   if (chain.precheck !== undefined) await precheckReplacedTopics(world, chain, restore.options, restore.plan.value())
 }
 

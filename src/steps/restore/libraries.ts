@@ -3,7 +3,7 @@
 
 import { withBorrowedBuffer } from '../../backup/read/read-entries.ts'
 import type { RestoreChain, RestoreOptions } from '../../backup/restore/options.ts'
-import { readStoredSegment } from '../../backup/restore/stored-partitions.ts'
+import { listStoredPartitions, readStoredSegment } from '../../backup/restore/stored-partitions.ts'
 import { selectTopicsToRestore } from '../../backup/topic-selection.ts'
 import { MissingLibraryError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -11,13 +11,12 @@ import { loadCodec } from '../../model/batches/compression.ts'
 import { findMissingLibraries } from '../../model/batches/native-libraries.ts'
 import { FILLER_CODEC } from '../../model/batches/rewrite.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { indexStoredPartitions, restoresData } from './context.ts'
 
 /** Loads every codec of the selected topics. No manifest lists the producers' codecs, so this reads all records. */
 const loadCodecsOfBackup = async (chain: RestoreChain, options: RestoreOptions, signal: AbortSignal) => {
   const metadata = await chain.archives.at(-1)?.metadata(signal)
   const topics = selectTopicsToRestore(metadata?.topics ?? [], options).topics.map(({ source }) => source.name)
-  const partitions = [...indexStoredPartitions(chain, topics).values()]
+  const partitions = listStoredPartitions(chain.archives, topics)
   if (options.offsets !== 'mapped' && partitions.some(({ first }) => first > 0n)) loadCodec(FILLER_CODEC)
   for (const { segments } of partitions)
     for (const segment of segments)
@@ -26,22 +25,30 @@ const loadCodecsOfBackup = async (chain: RestoreChain, options: RestoreOptions, 
       })
 }
 
-/** Returns the refusal of a restore that needs a missing library, or null. Throws the errors of reading the backup. */
-export const refuseMissingLibrary = async (
+/** The chains that this process has read, and found to need no missing library. */
+const checkedChains = new WeakSet<RestoreChain['archives']>()
+
+/** Throws MissingLibraryError if the restore needs a missing library. Also throws the errors of reading the backup. */
+export const requireLibraries = async (
   { reportProgress }: Pick<ReadWorld, 'reportProgress'>,
   chain: RestoreChain,
   options: RestoreOptions,
   signal: AbortSignal,
-): Promise<{ readonly blocked: string; readonly hint: string } | null> => {
-  const [missing] = restoresData({ options }) ? findMissingLibraries() : []
-  if (missing === undefined) return null
+): Promise<void> => {
+  const [missing] = options.what === 'metadata' ? [] : findMissingLibraries()
+  if (missing === undefined || checkedChains.has(chain.archives)) return
 
   reportProgress({ detail: `${missing.message}. Reading the backup, to see whether this restore needs it` })
-  try {
-    await loadCodecsOfBackup(chain, options, signal)
-    return null
-  } catch (error) {
-    if (error instanceof MissingLibraryError) return { blocked: error.message, hint: error.hint }
-    throw error
-  }
+  await loadCodecsOfBackup(chain, options, signal)
+  checkedChains.add(chain.archives)
 }
+
+/** Returns the refusal of a restore that needs a missing library, or null. Throws the errors of reading the backup. */
+export const refuseMissingLibrary = (...args: Parameters<typeof requireLibraries>) =>
+  requireLibraries(...args).then(
+    () => null,
+    (error: unknown) => {
+      if (error instanceof MissingLibraryError) return { blocked: error.message, hint: error.hint }
+      throw error
+    },
+  )

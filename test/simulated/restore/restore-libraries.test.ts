@@ -4,10 +4,17 @@ import { afterAll, beforeAll, expect, it, vi } from 'vitest'
 import type { RestoreOptions } from '../../../src/backup/restore/options.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { CODEC_LZ4 } from '../../../src/model/batches/compression.ts'
+import * as libraries from '../../../src/model/batches/native-libraries.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { makeNoise, makeRawBatch, writeSampleArchive } from '../../helpers/sample-archive.ts'
 import { openSimulation } from '../harness.ts'
-import { backUpSimulation, composeRestore, openSourceCluster } from '../restore-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpPartition,
+  openSourceCluster,
+  produceSampleRecords,
+} from '../restore-setup.ts'
 
 const MISSING_PACKAGES = ['lz4-napi', '@toondepauw/node-zstd']
 
@@ -48,4 +55,26 @@ it('needs zstd only to preserve offsets, if the backup has nothing compressed', 
   expect(await restore(store, { name })).toEqual(toRefusal('@toondepauw/node-zstd'))
   expect(await restore(store, { name, offsets: 'mapped' })).toMatchObject({ exit: 'ok' })
   expect(await restore(store, { name, topics: ['people'] })).toMatchObject({ exit: 'ok' })
+})
+
+it('deletes no topic if it is resumed on a machine that lacks a library', async () => {
+  const [store, cluster] = [createMemoryStore(), await openSourceCluster()]
+  const name = await backUpSimulation(cluster, store)
+  await produceSampleRecords(cluster, 'orders', 0, 100, 1, 1)
+  const { deps } = composeRestore(cluster, store, { name, topics: ['orders'], existing: 'recreate' })
+  const before = await dumpPartition(cluster, 'orders', 1)
+
+  // The first machine has every library. Its operator stops the run before its first change.
+  const onFirstMachine = vi.spyOn(libraries, 'findMissingLibraries').mockReturnValue([])
+  const ctrlC = new AbortController()
+  const { run } = await executeRun({
+    ...deps,
+    interrupt: { signal: ctrlC.signal, cause: () => 'SIGINT' },
+    events: (event) => event.type === 'step.settled' && event.step === 'check-permissions' && ctrlC.abort(),
+  })
+  onFirstMachine.mockRestore()
+
+  const { exit, why, hint } = await executeRun(deps, run)
+  expect({ exit, why, hint }).toEqual({ ...toRefusal('@toondepauw/node-zstd'), exit: 'failed', changes: undefined })
+  expect(await dumpPartition(cluster, 'orders', 1)).toEqual(before)
 })

@@ -95,7 +95,9 @@ const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | 
     gates.flatMap((gate) => [
       ...listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const),
       // The limit of a single partition replaces the total of its question.
-      ...(gate.details ?? []).map(({ partition, maxRecords }) => [partition, maxRecords] as const),
+      ...(gate.details ?? []).flatMap(({ partition, maxRecords }) =>
+        maxRecords === null ? [] : [[partition, maxRecords] as const],
+      ),
     ]),
   )
 }

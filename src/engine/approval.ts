@@ -30,7 +30,7 @@ import type { ApprovalGrants, Approver, PlannedChange } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
 import { RunHalt, StepFailure } from './outcome.ts'
-import { buildWarnedPreview } from './preview.ts'
+import { buildPreview, buildWarnedPreview } from './preview.ts'
 import {
   EFFECTS,
   type Effect,
@@ -320,6 +320,22 @@ export const createDrillApprover = (allowLoss = false): Approver => ({
     answer: `drill: ${gate.effect}`,
   }),
 })
+
+/**
+ * Returns the part of the target whose loss `--accept-loss` names, if the step can work in parts and no other flag is
+ * missing. Otherwise returns the whole target.
+ */
+export const limitToGrantedLoss = (
+  { deps, cluster }: RunContext,
+  step: WriteStep<unknown> & Step,
+  target: unknown,
+): unknown => {
+  if (step.inParts === undefined || deps.approver.missingFlags === undefined) return target
+  const gate = buildGate({ step, target, preview: buildPreview(deps, step, target), forced: [], cluster })
+  const { acceptLoss: ungranted = [], ...otherFlags } = deps.approver.missingFlags(compact([gate]))[0] ?? {}
+  const isPartlyGranted = ungranted.length > 0 && ungranted.length < (gate?.requires.acceptLoss?.length ?? 0)
+  return isPartlyGranted && isMet(otherFlags) ? step.inParts.postpone(target, ungranted) : target
+}
 
 /** How often a step's target may change while kdr waits for the approval. After that, the step fails. */
 const MAX_TARGET_CHANGES = 3

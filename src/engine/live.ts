@@ -19,12 +19,12 @@ import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import { seconds } from '../units.ts'
 import { changesCluster } from './accepted-loss.ts'
-import { type ApprovedAction, approveStep } from './approval.ts'
+import { type ApprovedAction, approveStep, limitToGrantedLoss } from './approval.ts'
 import { askAgain, createRepeatRule, createTaskSurvey, noteOnce } from './ask-again.ts'
 import { buildReadPreview, type RunContext } from './context.ts'
 import { OutdatedGuardsError, pauseWhileLockExpired, RenewedLateError, waitForLockRenewal } from './expired-lock.ts'
 import { repeatFailedReads } from './failed-reads.ts'
-import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
+import { encodeJournalValue, isSameTarget, MissingFieldError } from './journal-values.ts'
 import {
   buildOperatorHalt,
   isFatalRunError,
@@ -188,6 +188,7 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       throwIfInterrupted(context)
       context.sharedSurvey.discard()
       if (error instanceof OutdatedGuardsError) {
+        if (hasCode(error, 'partly-done')) journal.note(error.message)
         // The request was not sent, so the step finds what is left to do, and passes its guards again.
         const target = context.open.get(key)
         context.open.delete(key)
@@ -318,7 +319,7 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
   // The result of a probe is lost with its process, so the probe runs again. It only touches kdr's own topics.
   if (settled === undefined || step.effect === 'probe') return attemptStep(context, step, key)
 
-  if (step.recheckOnResume === undefined) return
+  if (step.recheckOnResume === undefined) return continueWithRest(context, step, key, settled.target)
   const now = await takeFullSurvey(context, step)
   const progress = callWithJournalledTarget(key, settled.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
@@ -377,7 +378,8 @@ const resumeOpenIntent = async (
       `${step.title}: this step has begun, and kdr cannot tell whether it worked: ${progress.detail}`,
     )
   } else if (progress.state !== 'not-started' && progress.fatalReason === undefined) {
-    return settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
+    await settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
+    return continueWithRest(context, step, key, target)
   } else if (!offerAgain) {
     throw new StepFailure('failed', `${step.title}: ${progress.fatalReason ?? progress.detail}`)
   }
@@ -386,12 +388,20 @@ const resumeOpenIntent = async (
   await attemptStep(context, step, key)
 }
 
+/** Begins the step again if the target that it has just finished was only a part of its work. */
+const continueWithRest = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, target: unknown) => {
+  if (step.inParts?.hasRest(target) !== true) return
+  throwIfInterrupted(context)
+  await attemptStep(context, step, key)
+}
+
 const readAgain = (context: RunContext): Promise<boolean> =>
   repeatFailedReads(context, (step, key) => attemptStep(context, step, key, false))
 
 /**
  * Takes a step through its stages, from finding its target to journalling its result. With `mayReadAgain`, a guard's
- * refusal is not final if a disk that was unread can be read by now: the step then begins once more.
+ * refusal is not final if a disk that was unread can be read by now, or if a step that works in parts now finds another
+ * target. The step then begins once more.
  */
 const attemptStep = async (context: RunContext, step: Step, key: string, mayReadAgain = true): Promise<void> => {
   const startedAt = context.deps.ports.clock.monotonic()
@@ -412,11 +422,14 @@ const attemptStep = async (context: RunContext, step: Step, key: string, mayRead
     approved = await approveStep(context, step, key, target.value, resolveAgain)
   } catch (error) {
     const isRefusal = error instanceof StepFailure && error.kind === 'refused'
-    if (isRefusal && mayReadAgain && (await readAgain(context))) return attemptStep(context, step, key, false)
+    if (!isRefusal || !mayReadAgain) throw error
+    const hasOtherPart = async () => step.inParts && !isSameTarget((await resolveAgain())?.value, target.value)
+    if ((await readAgain(context)) || (await hasOtherPart())) return attemptStep(context, step, key, false)
     throw error
   }
   if (approved === undefined) return
   await performWrite(context, step, key, approved)
+  await continueWithRest(context, step, key, approved.target)
 }
 
 /** Calls the step's `resolve` once, within its deadline. */
@@ -457,7 +470,8 @@ const resolveStep = async (
   )
   const resolution = continueIfAllowed(last)
   context.undoneWork.delete(key)
-  if ('target' in resolution) return { value: resolution.target }
+  if ('target' in resolution)
+    return { value: isWriteStep(step) ? limitToGrantedLoss(context, step, resolution.target) : resolution.target }
   if ('nothing' in resolution) {
     const { nothing: why, warning } = resolution
     context.journal.record({ type: 'step.nothing', step: step.id, key, why, ...(warning && { warning: true }) })

@@ -213,6 +213,13 @@ export interface StepEffect<T> {
    * Such a step is `lose-data`.
    */
   readonly losses?: (target: T) => PossibleLosses | undefined
+  /** For a change of many partitions, which can be made in parts. */
+  readonly inParts?: {
+    /** Returns the target without these partitions. The engine calls this if `--accept-loss` names only the others. */
+    readonly postpone: (target: T, partitions: readonly string[]) => T
+    /** Whether the target leaves work for later. The step then begins again once this part is done. */
+    readonly hasRest: (target: T) => boolean
+  }
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
   /** Whether a step with the effect `stop` only prevents a start of this target. A yes then replaces the challenge. */

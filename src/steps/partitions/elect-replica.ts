@@ -67,24 +67,24 @@ const listReorderings = (choices: readonly ChosenLeader[]): readonly ReplicaOrde
 
 /**
  * Changes the order of replicas, and waits until the brokers show it. A new order of the same replicas takes effect at
- * once, even without an ISR (KIP-455; ReplicationControlManager.changePartitionReassignment).
+ * once, even without an ISR (KIP-455; ReplicationControlManager.changePartitionReassignment). Returns Kafka's error
+ * for each partition that it has refused.
  */
 const reorderReplicas = async (
   world: WriteWorld,
-  orders: readonly ReplicaOrder[],
+  requested: readonly ReplicaOrder[],
   signal: AbortSignal,
-): Promise<void> => {
-  const refused = await world.change.kafka.reassign(orders, signal)
-  if (refused.size > 0)
-    throw new KdrError(`Kafka refused the new replica order of ${describeKafkaRefusals(refused)}`, {
-      code: 'not-reordered',
-    })
+): Promise<ReadonlyMap<string, string>> => {
+  if (requested.length === 0) return new Map()
+  const refused = await world.change.kafka.reassign(requested, signal)
+  const orders = requested.filter((order) => !refused.has(formatPartition(order)))
 
   const hasNewOrder = async (): Promise<boolean> => {
     const { partitions } = await world.kafka.metadata(signal)
     return orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())
   }
-  if (await poll(world.clock, hasNewOrder, { until: (yes) => yes, every: seconds(0.2), attempts: 50, signal })) return
+  if (await poll(world.clock, hasNewOrder, { until: (yes) => yes, every: seconds(0.2), attempts: 50, signal }))
+    return refused
 
   const names = joinTruncatedBy(orders, formatPartition)
   throw new KdrError(`the replicas of ${names} did not get their new order: kdr has elected no leader`, {
@@ -92,18 +92,36 @@ const reorderReplicas = async (
   })
 }
 
-/** Reorders the replicas where needed, and requests an unclean election. Throws `not-reordered` or `not-elected`. */
-export const electChosenLeaders = async (
+/**
+ * Reorders the replicas where needed, and requests the unclean elections in batches. `checkBatch` runs before each
+ * batch but the first, and gets the choices that are elected so far. If Kafka refuses some partitions, this elects the
+ * others, and then throws `not-reordered` or `not-elected`.
+ */
+export const electChosenLeaders = async <Choice extends ChosenLeader>(
   world: WriteWorld,
-  choices: readonly ChosenLeader[],
+  choices: readonly Choice[],
   signal: AbortSignal,
+  checkBatch?: (batch: readonly Choice[], elected: readonly Choice[]) => Promise<void>,
 ): Promise<void> => {
-  const orders = listReorderings(choices)
-  if (orders.length > 0) await reorderReplicas(world, orders, signal)
-  const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
-  const refused = await world.change.kafka.electLeaders('unclean', partitions, signal)
-  if (refused.size > 0)
-    throw new KdrError(`Kafka elected no leader for ${describeKafkaRefusals(refused)}`, { code: 'not-elected' })
+  const [unordered, unelected] = [new Map<string, string>(), new Map<string, string>()]
+  const elected: Choice[] = []
+  for (const [index, batch] of [...inChunks(choices, MAX_PARTITIONS_PER_REQUEST)].entries()) {
+    if (index > 0) await checkBatch?.(batch, elected)
+    for (const [name, error] of await reorderReplicas(world, listReorderings(batch), signal)) unordered.set(name, error)
+    const ordered = batch.filter((choice) => !unordered.has(formatPartition(choice)))
+    if (ordered.length === 0) continue
+    const partitions = ordered.map(({ topic, partition }) => ({ topic, partition }))
+    for (const [name, error] of await world.change.kafka.electLeaders('unclean', partitions, signal))
+      unelected.set(name, error)
+    elected.push(...ordered.filter((choice) => !unelected.has(formatPartition(choice))))
+  }
+
+  if (unordered.size > 0)
+    throw new KdrError(`Kafka refused the new replica order of ${describeKafkaRefusals(unordered)}`, {
+      code: 'not-reordered',
+    })
+  if (unelected.size > 0)
+    throw new KdrError(`Kafka elected no leader for ${describeKafkaRefusals(unelected)}`, { code: 'not-elected' })
 }
 
 /** Returns the commands of Kafka's own tools that do the same as `electChosenLeaders`. */
@@ -360,7 +378,8 @@ const summarizeByTopic = (
   const examples = compact([elections.find(({ lost }) => lost === null), elections.find(({ lost }) => lost !== null)])
   return {
     statement: [...formatLossTable(losses), ...examples.map((each) => `for example, ${describeLoss(each)}`)],
-    details: elections.map((each) => ({ partition: each.name, maxRecords: each.lost, text: describeLoss(each) })),
+    // `lost` is a lower limit.
+    details: elections.map((each) => ({ partition: each.name, maxRecords: null, text: describeLoss(each) })),
   }
 }
 

@@ -2,8 +2,10 @@
 // once for all these partitions (unclean-question.ts), and then elects the replicas with the most records in batches
 // (elect-replica.ts). A fresh survey guards each batch. If it differs from what the operator has approved, kdr asks
 // again for the partitions that are left.
+//
+// One partition must not keep the others offline. If kdr may not elect it now, it is postponed: the step elects the
+// others, and then begins again for the rest.
 
-import { inChunks } from '../../collections.ts'
 import { OutdatedGuardsError } from '../../engine/expired-lock.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
 import {
@@ -36,14 +38,8 @@ import { listElectableReplicas } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectElectedLeaders } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
-import {
-  electChosenLeaders,
-  findPartitionRow,
-  formatElectionCommands,
-  MAX_PARTITIONS_PER_REQUEST,
-  restoreReplicaOrder,
-} from './elect-replica.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
 import {
   getVerdictName,
   judgePartitions,
@@ -62,6 +58,18 @@ import {
 
 interface UncleanTarget {
   readonly elections: readonly OfferedElection[]
+  /** The other planned partitions that have no leader. */
+  readonly postponed: readonly string[]
+}
+
+const ELECTION_ASPECTS = [...LEADERLESS_ASPECTS, 'reassigning'] as const
+
+const postponeElections = ({ elections, postponed }: UncleanTarget, names: readonly string[]): UncleanTarget => {
+  const named = new Set(names)
+  return {
+    elections: elections.filter(({ name }) => !named.has(name)),
+    postponed: [...postponed, ...elections.flatMap(({ name }) => (named.has(name) ? name : []))],
+  }
 }
 
 /**
@@ -130,13 +138,21 @@ const resolveElections = async (
   const verdicts = await judgeAgain(world, now, planned, inputs)
   if (verdicts.length === 0)
     return { nothing: `${namePartitions(planned)} ${planned.length === 1 ? 'has' : 'have'} a leader` }
-  const stuck = verdicts.flatMap((each) => (each.can === 'unclean' ? [] : `${each.name}: ${each.because}`))
-  if (stuck.length > 0) return { blocked: joinTruncated(stuck, 3), hint: kdr('diagnose') }
+  const stuck = verdicts.filter((each) => each.can !== 'unclean')
+  const elections = verdicts.flatMap((each) =>
+    each.can === 'unclean' ? { ...each.election, remoteLoss: describeRemoteLoss(now, each.election.topic) } : [],
+  )
+  if (elections.length === 0)
+    return { blocked: joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3), hint: kdr('diagnose') }
 
-  const elections = verdicts.flatMap((each) => (each.can === 'unclean' ? each.election : []))
-  return {
-    target: { elections: elections.map((each) => ({ ...each, remoteLoss: describeRemoteLoss(now, each.topic) })) },
-  }
+  const all = { elections, postponed: stuck.map(({ name }) => name) }
+  const refusals = listGuards(inputs).flatMap((guard) => guard.check(now, all))
+  const permitted = postponeElections(
+    all,
+    refusals.flatMap(({ lacksData, protects }) => (lacksData ? [] : protects)),
+  )
+  // If only refused elections are left, the engine gets them, and reports the refusal.
+  return { target: permitted.elections.length > 0 ? permitted : all }
 }
 
 /** Whether a fresh survey leads to exactly these elections, and no guard refuses them. */
@@ -145,28 +161,27 @@ const isStillAsApproved = async (
   batch: UncleanTarget,
   inputs: LeaderlessInputs,
 ): Promise<boolean> => {
-  const now = await world.survey([...LEADERLESS_ASPECTS, 'reassigning'])
+  const now = await world.survey(ELECTION_ASPECTS)
   const fresh = await resolveElections(world, now, batch.elections, inputs)
   if (!('target' in fresh) || !isSameTarget(fresh.target, batch)) return false
   return listGuards(inputs).every((guard) => guard.check(now, batch).length === 0)
 }
 
-const electInBatches = async (
-  world: ActWorld,
-  { elections }: UncleanTarget,
-  inputs: LeaderlessInputs,
-  signal: AbortSignal,
-): Promise<void> => {
-  let done = 0
-  for (const batch of inChunks(elections, MAX_PARTITIONS_PER_REQUEST)) {
-    // The engine has just checked the first batch. After this error, it judges the rest again, and asks for it.
-    if (done > 0 && !(await isStillAsApproved(world, { elections: batch }, inputs)))
-      throw new OutdatedGuardsError('the partitions have changed since the approval', { code: 'not-elected' })
-    await electChosenLeaders(world, batch, signal)
-    done += batch.length
-    world.reportProgress({ detail: 'electing leaders', measure: { done, total: elections.length, unit: 'partitions' } })
-  }
-}
+const describeLostRecords = (elections: readonly UncleanElection[]): string =>
+  `acknowledged records lost: ${formatRecordRange(sumAcknowledgedLoss(elections))}`
+
+/** The engine has just checked the first batch. If a later one has changed, it asks again for all that are left. */
+const electInBatches = (world: ActWorld, { elections }: UncleanTarget, inputs: LeaderlessInputs, signal: AbortSignal) =>
+  electChosenLeaders(world, elections, signal, async (batch, elected) => {
+    const measure = { done: elected.length, total: elections.length, unit: 'partitions' }
+    world.reportProgress({ detail: 'electing leaders', measure })
+    if (await isStillAsApproved(world, { elections: batch, postponed: [] }, inputs)) return
+    throw new OutdatedGuardsError(
+      `kdr has elected ${plural(elected.length, 'unclean leader')} (${describeLostRecords(elected)}). ` +
+        'Some of the other partitions have changed since the approval, so kdr judges them again',
+      { code: 'partly-done' },
+    )
+  })
 
 const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress => {
   if (!now.partitions.known)
@@ -174,15 +189,14 @@ const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress =
   const rows = elections.map((election) => ({ election, row: findPartitionRow(now, election) }))
   const nameRows = (some: typeof rows) => joinTruncatedBy(some, ({ election }) => election.name)
 
-  const unread = rows.filter(({ row }) => row === undefined)
-  if (unread.length > 0) return { state: 'unknown', detail: `${nameRows(unread)} could not be read` }
   // Report `not-started` even if some are elected, so that kdr offers the step again for the rest after a crash.
   const left = rows.filter(({ election, row }) => row && (row.leader < 0 || row.leaderEpoch <= election.leaderEpoch))
   if (left.length > 0) return { state: 'not-started', detail: `no leader yet: ${nameRows(left)}` }
+  const unread = rows.filter(({ row }) => row === undefined)
+  if (unread.length > 0) return { state: 'unknown', detail: `${nameRows(unread)} could not be read` }
 
   const leaders = nameBrokers(sortIds(new Set(rows.flatMap(({ row }) => row?.leader ?? []))), 'leads', 'lead')
-  const lost = formatRecordRange(sumAcknowledgedLoss(elections))
-  return { state: 'done', detail: `${leaders} ${namePartitions(elections)}; acknowledged records lost: ${lost}` }
+  return { state: 'done', detail: `${leaders} ${namePartitions(elections)}; ${describeLostRecords(elections)}` }
 }
 
 /** Builds the step that makes the unclean elections. It judges the `planned` partitions again. */
@@ -199,9 +213,10 @@ const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessIn
     budget: { expected: seconds(5), deadline: minutes(20) },
     guards: listGuards(inputs),
     losses: ({ elections }) => describeUncleanLosses(elections),
-    resolve: async (world) => resolveElections(world, await world.survey(LEADERLESS_ASPECTS), planned, inputs),
-    preview: ({ elections }, commands) => ({
-      ...previewUncleanElections(elections, planned),
+    inParts: { postpone: postponeElections, hasRest: ({ postponed }) => postponed.length > 0 },
+    resolve: async (world) => resolveElections(world, await world.survey(ELECTION_ASPECTS), planned, inputs),
+    preview: ({ elections, postponed }, commands) => ({
+      ...previewUncleanElections(elections, postponed, planned),
       commands: formatElectionCommands(commands, elections),
     }),
     act: (world, target, signal) => electInBatches(world, target, inputs, signal),

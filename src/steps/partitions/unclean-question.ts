@@ -74,7 +74,7 @@ const listReasons = (elections: Elections): readonly string[] => {
 }
 
 /** Says how the elections differ from the first judgement, so that the operator sees why kdr asks again. */
-const listDifferences = (elections: Elections, planned: Elections): readonly string[] => {
+const listDifferences = (elections: Elections, postponed: readonly string[], planned: Elections): readonly string[] => {
   const before = new Map(planned.map((election) => [election.name, election]))
   const grown = elections.filter(({ name, acknowledged, candidate }) => {
     const earlier = before.get(name)
@@ -82,20 +82,25 @@ const listDifferences = (elections: Elections, planned: Elections): readonly str
     const hasLostLimit = acknowledged.atMost === null && earlier.acknowledged.atMost !== null
     return hasLostLimit || (candidate.end ?? Number.POSITIVE_INFINITY) < (earlier.candidate.end ?? 0)
   })
-  const led = planned.length - elections.length
+  const led = planned.length - elections.length - postponed.length
   return compact([
     led > 0 && `${plural(led, 'other partition has', 'other partitions have')} a leader by now`,
+    postponed.length > 0 && `kdr leaves these without a leader for now: ${joinTruncated(postponed, MAX_EXAMPLES)}`,
     grown.length > 0 && `the loss has grown since kdr first counted it: ${nameExamples(grown)}`,
   ])
 }
 
-export const previewUncleanElections = (elections: Elections, planned: Elections): PreviewText => {
+export const previewUncleanElections = (
+  elections: Elections,
+  postponed: readonly string[],
+  planned: Elections,
+): PreviewText => {
   const reordered = elections.filter((election) => election.reordered !== null)
   const leaders = nameBrokersOf(elections, ({ candidate }) => [candidate.broker])
   return {
     sentence: `elect ${elections.length === 1 ? 'an unclean leader' : 'unclean leaders'} for ${namePartitions(elections)}`,
     changes: compact([
-      ...listDifferences(elections, planned),
+      ...listDifferences(elections, postponed, planned),
       ...listReasons(elections),
       `in each partition, the replica with the most records will lead (${leaders})`,
       reordered.length > 0 && `to elect it, kdr first changes the replica order of ${namePartitions(reordered)}`,

@@ -3,12 +3,15 @@
 import { describe, expect, it } from 'vitest'
 import { clearSimElr } from '../../../src/adapters/simulated/controller.ts'
 import { emptySimDisk } from '../../../src/adapters/simulated/disks.ts'
-import type { SimNode } from '../../../src/adapters/simulated/state.ts'
+import type { SimNode, SimPartition } from '../../../src/adapters/simulated/state.ts'
 import { parsePartitionRanges } from '../../../src/engine/accepted-loss.ts'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
-import type { RunDeps, RunResult } from '../../../src/engine/interaction.ts'
+import type { Approver, RunDeps, RunResult } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
-import { MAX_PARTITIONS_PER_REQUEST } from '../../../src/steps/partitions/elect-replica.ts'
+import { isWriteStep } from '../../../src/engine/step.ts'
+import { formatPartition } from '../../../src/model/partitions.ts'
+import type { TopicPartition } from '../../../src/ports/kafka.ts'
+import { buildElectionStep, MAX_PARTITIONS_PER_REQUEST } from '../../../src/steps/partitions/elect-replica.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
@@ -56,6 +59,27 @@ const afterFirstBatch = ({ write }: Simulation, happen: () => unknown): RunDeps<
     return refused
   }
   return { ...write, kafka: { ...write.kafka, electLeaders } }
+}
+
+/** Returns write ports on which Kafka refuses this request for one partition. */
+const refusePartition = (
+  { write }: Simulation,
+  request: 'electLeaders' | 'reassign',
+  name: string,
+): RunDeps<never>['write'] => {
+  const send = async <T extends TopicPartition>(
+    all: readonly T[],
+    pass: (others: readonly T[]) => Promise<ReadonlyMap<string, string>>,
+  ) => {
+    const others = all.filter((at) => formatPartition(at) !== name)
+    const refused = new Map(await pass(others))
+    return others.length < all.length ? refused.set(name, 'POLICY_VIOLATION') : refused
+  }
+  const refusing: Pick<typeof write.kafka, typeof request> = {
+    electLeaders: (kind, all, signal) => send(all, (others) => write.kafka.electLeaders(kind, others, signal)),
+    reassign: (all, signal) => send(all, (others) => write.kafka.reassign(others, signal)),
+  }
+  return { ...write, kafka: { ...write.kafka, [request]: refusing[request] } }
 }
 
 describe('2,000 partitions in 20 topics that need an unclean election', () => {
@@ -114,9 +138,11 @@ describe('elections in several batches', () => {
       await simulation.clock.sleep(seconds(30))
     })
     const approver = createDrillApprover(true)
+    const notes: string[] = []
     const result = await executeRun(
       compose(simulation, {
         write,
+        events: (event) => void (event.type === 'note' && notes.push(event.text)),
         approver: {
           ask: (gate, ...rest) => (gate.challenge === 'unknown' ? createDrillApprover() : approver).ask(gate, ...rest),
         },
@@ -129,6 +155,104 @@ describe('elections in several batches', () => {
     expect(after?.details?.at(-1)).toMatchObject({ partition: 'topic1-500', maxRecords: null })
     expect(after?.text.join('\n')).toContain('the loss has grown since kdr first counted it')
     expect(listElected(simulation)).toHaveLength(MAX_PARTITIONS_PER_REQUEST)
+    expect(notes).toContainEqual(expect.stringContaining('kdr has elected 1000 unclean leaders'))
+  })
+
+  it('go on after Kafka has refused one partition of the first batch', async () => {
+    const simulation = await openTwoBatches()
+    const write = refusePartition(simulation, 'electLeaders', 'topic0-0')
+    const result = await executeRun(compose(simulation, { write }))
+    expect(result).toMatchObject({ outcome: 'failed', why: expect.stringContaining('topic0-0: POLICY_VIOLATION') })
+    expect(listElected(simulation)).toHaveLength(MAX_PARTITIONS_PER_REQUEST + REST - 1)
+  })
+})
+
+// Broker 2 has the most records. To elect it, kdr has to change the replica order of events-0 and events-2.
+describe('a partition that kdr may not elect', () => {
+  const open = async () => (await openStaggeredOutage('zookeeper')).simulation
+  const getFirstPartition = ({ state }: Simulation) => state.partition('events', 0) as SimPartition
+
+  /** Approves everything, and calls `happen` during the first question about a loss. */
+  const duringQuestion = (happen: () => unknown): Approver => {
+    let isDue = true
+    return {
+      ask: async (gate, ...rest) => {
+        if (gate.effect === 'lose-data' && isDue) await happen()
+        isDue &&= gate.effect !== 'lose-data'
+        return createDrillApprover(true).ask(gate, ...rest)
+      },
+    }
+  }
+
+  const expectResumeElectsTheRest = async (simulation: Simulation, { run }: RunResult) => {
+    const result = await executeRun(compose(simulation), run)
+    expect(result, result.why).toMatchObject({ exit: 'breached' })
+    expect(listLossGates(result).map(({ requires }) => requires.acceptLoss)).toEqual([['events-0']])
+    expect(listElected(simulation)).toEqual(['events-1', 'events-2', 'events-0'])
+    expect(simulation.world.elections.filter(({ unclean }) => unclean).map(({ leader }) => leader)).toEqual([2, 2, 2])
+    expect(simulation.world.partitions().map(({ replicas }) => replicas.join())).toEqual(['1,2,3', '2,3,1', '3,1,2'])
+  }
+
+  it.each([
+    ['a guard refuses it', { moving: { from: [1, 2, 3], to: [1, 3] } }, 'a reassignment is already running'],
+    ['it has no live replica any more', { replicas: [3] }, 'events-0: none of its replicas (3) is live'],
+  ])('does not keep the others offline if %s', async (_, change, reason) => {
+    const simulation = await open()
+    const approver = duringQuestion(() => Object.assign(getFirstPartition(simulation), change))
+    const result = await executeRun(compose(simulation, { approver }))
+    expect(result).toMatchObject({ outcome: 'stopped', why: expect.stringContaining(reason) })
+    expect(listElected(simulation)).toEqual(['events-1', 'events-2'])
+    expect(listLossGates(result).at(-1)?.text).toContain('kdr leaves these without a leader for now: events-0')
+
+    Object.assign(getFirstPartition(simulation), { moving: null, replicas: [1, 2, 3] })
+    await expectResumeElectsTheRest(simulation, result)
+  })
+
+  it('does not keep the others offline if it gets a leader just before the guards run', async () => {
+    const simulation = await open()
+    const { deps, events } = composeRun(simulation, {
+      scenario: multiBrokerRunbook,
+      approver: createDrillApprover(true),
+    })
+    const observe: typeof deps.observe = async (...request) => {
+      const now = await deps.observe(...request)
+      const isAtElections = events.some((event) => event.type === 'step.started' && event.step === 'elect-unclean')
+      if (isAtElections && listElected(simulation).length === 0)
+        await simulation.write.kafka.electLeaders('unclean', [{ topic: 'events', partition: 1 }], NO_ABORT)
+      return now
+    }
+    const result = await executeRun({ ...deps, observe })
+    expect(events.filter(({ type }) => type === 'guard.refused')).toMatchObject([{ protects: ['events-1'] }])
+    expect(result, result.why).toMatchObject({ exit: 'breached', lossAccepted: ['events-0', 'events-2'] })
+    expect(listElected(simulation)).toEqual(['events-1', 'events-0', 'events-2'])
+  })
+
+  it('does not keep the others offline if Kafka refuses its new replica order', async () => {
+    const simulation = await open()
+    const result = await executeRun(compose(simulation, { write: refusePartition(simulation, 'reassign', 'events-0') }))
+    expect(result).toMatchObject({ outcome: 'failed', why: expect.stringContaining('events-0: POLICY_VIOLATION') })
+    expect(listElected(simulation)).toEqual(['events-1', 'events-2'])
+    await expectResumeElectsTheRest(simulation, result)
+  })
+
+  it('does not keep the others offline if the --accept-loss of a resume lacks it', async () => {
+    const simulation = await open()
+    const { run } = await executeRun(compose(simulation, { approver: createDrillApprover() }))
+    const grant = (confirm: string | null) =>
+      createGrantApprover(
+        { allow: ['change', 'lose-data'], confirm, acceptLoss: ['events-1', 'events-2'] },
+        'simulated',
+      )
+
+    const unconfirmed = await executeRun(compose(simulation, { approver: grant(null) }), run)
+    expect(unconfirmed.why).toMatch(/--confirm simulated .*--accept-loss events:0\b/)
+    expect(listElected(simulation)).toEqual([])
+
+    const result = await executeRun(compose(simulation, { approver: grant('simulated') }), run)
+    expect(result).toMatchObject({ outcome: 'stopped', lossAccepted: ['events-1', 'events-2'] })
+    expect(result.why).toMatch(/--accept-loss events:0(?![-,])/)
+    expect(listElected(simulation)).toEqual(['events-1', 'events-2'])
+    await expectResumeElectsTheRest(simulation, result)
   })
 })
 
@@ -162,3 +286,17 @@ describe.each(['zookeeper', 'kraft'] as const)(
     })
   },
 )
+
+it('gives no upper limit for a loss of which kdr knows only the least number of records', () => {
+  const elections = [0, 1, 2, 3].map((partition) => ({ topic: 'orders', name: `orders-${partition}`, lost: 5 }))
+  const step = buildElectionStep({
+    id: 'elect',
+    title: 'Elect',
+    why: '',
+    describeLoss: ({ name }) => name,
+    resolve: async () => ({ nothing: '' }),
+  })
+  const losses = isWriteStep(step) ? step.losses?.({ elections }) : undefined
+  expect(losses?.statement).toContainEqual(expect.stringMatching(/^orders +4 +at least 20 /))
+  expect(losses?.details?.map(({ maxRecords }) => maxRecords)).toEqual([null, null, null, null])
+})

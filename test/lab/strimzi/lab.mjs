@@ -255,13 +255,22 @@ const up = async () => {
   kubectl('wait --for=condition=Ready --timeout=420s -f -', toList(withCondition))
 }
 
+/** The namespace is being deleted, so the topic may go by itself at any moment. */
+const removeFinalizers = (topic) => {
+  try {
+    kubectl(`-n ${namespace} patch ${topic} --type=merge -p {"metadata":{"finalizers":null}}`)
+  } catch (error) {
+    if (!error.stderr?.includes('(NotFound)')) throw error
+  }
+}
+
 const down = () => {
   const exists = kubectl(`get namespace ${namespace} --ignore-not-found -o name`) !== ''
   kubectl(`delete namespace ${namespace} ${operatorNamespace} --ignore-not-found --wait=false`)
   if (exists) {
     kubectl(`-n ${namespace} delete pods --all --grace-period=1`)
     for (const topic of kubectl(`-n ${namespace} get kafkatopics -o name`).split('\n').filter(Boolean))
-      kubectl(`-n ${namespace} patch ${topic} --type=merge -p {"metadata":{"finalizers":null}}`)
+      removeFinalizers(topic)
   }
   for (const { metadata, spec } of JSON.parse(kubectl('get persistentvolumes -o json')).items)
     if (spec.claimRef?.namespace === namespace) kubectl(`delete persistentvolume ${metadata.name} --wait=false`)

@@ -16,7 +16,7 @@ export const STALLED_DISK_REASON = describeSilence(SURVEY_PROBE_SECONDS)
 export const IS_STALLED_FUNCTION = `is_stalled() {
   readers=; ticks=0; max_ticks=$(($1 * 25)); shift
   for dir; do
-    ls -A "$dir" < /dev/null > /dev/null 2>&1 & readers="$readers $!"
+    ls -A "$dir" > /dev/null 2>&1 & readers="$readers $!"
     cat "$dir/meta.properties" < /dev/null > /dev/null 2>&1 & readers="$readers $!"
     df -Pk "$dir" < /dev/null > /dev/null 2>&1 & readers="$readers $!"
   done

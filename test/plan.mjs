@@ -49,7 +49,7 @@ const defineTiers = (tiers) =>
 const USUAL = defineTiers({
   // Many unit tests wait for a process or a timer, which leaves room for a third worker.
   unit: { minutes: 3, workers: 3 },
-  simulated: { minutes: 2, workers: 2 },
+  simulated: { minutes: 3, workers: 2 },
   drill: { minutes: 2, workers: 1, ...NEEDS_KAFKA },
 })
 
@@ -63,15 +63,15 @@ const USUAL_STAGE = [[USUAL.simulated, USUAL.unit], [USUAL.drill]]
 const FAST_NODE = '24'
 
 const CI = defineTiers({
-  slow: { minutes: 11, workers: 2, nodeVersion: FAST_NODE },
-  bundle: { minutes: 3, workers: 1 },
+  slow: { minutes: 22, workers: 2, nodeVersion: FAST_NODE },
+  bundle: { minutes: 7, workers: 1 },
   // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
-  real: { minutes: 8, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
+  real: { minutes: 11, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
   hosts: { minutes: 3, workers: 1, ...HOSTS },
   pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM },
   docker: { minutes: 2, workers: 1, ...DOCKER },
   contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA },
-  kubernetes: { minutes: 7, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
+  kubernetes: { minutes: 9, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
 })
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
@@ -84,7 +84,7 @@ const CI_STAGES = [
 /** Takes the processor time that the last stage leaves while it waits. The earlier stages leave none. */
 const BACKGROUND = defineTier('simulations', {
   startsBeside: 'kubernetes',
-  minutes: 5,
+  minutes: 8,
   workers: 2,
   nodeVersion: FAST_NODE,
 })

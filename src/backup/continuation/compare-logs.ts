@@ -70,7 +70,7 @@ interface LogFindings {
   newer?: { readonly offset: bigint; readonly timestamp: Instant } | undefined
   /** Set if a record with a future date answers the search by time, and so hides any newer record behind it. */
   isMasked?: boolean
-  /** It is `skipped` if the fetch was due, and kdr has not made it. */
+  /** The result of the fetch, or `skipped` if the fetch was due and kdr has not made it. */
   evidence?: BatchEvidence | 'skipped'
   differsAt?: bigint
   /** Set if the last kept record is known to be of `foundEpoch` in the backup too. */

@@ -15,6 +15,17 @@ export const compact = <T>(items: readonly (T | undefined | null | false)[]): T[
 /** Each item once, in the order of their first appearance. */
 export const unique = <T>(items: Iterable<T>): T[] => [...new Set(items)]
 
+const toSortKey = (name: string): string => name.toLowerCase().replace(/\d+/g, (digits) => digits.padStart(20, '0'))
+
+/**
+ * Orders names as people do: `kafka-2` comes before `kafka-10`. `localeCompare` would first load Unicode's tables, which
+ * a short command notices.
+ */
+export const compareNames = (a: string, b: string): number => {
+  const [keyA, keyB] = [toSortKey(a), toSortKey(b)]
+  return Number(keyA > keyB) - Number(keyA < keyB)
+}
+
 export const isPlainObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value)
 

@@ -1,6 +1,8 @@
 // What the adapters for Docker, hosts and processes have in common: errors, exit codes, tool arguments and disks.
+
 import { constants } from 'node:os'
 import { basename, dirname } from 'node:path'
+import { compareNames } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { advise, kdrNext, type Message } from '../../model/advice.ts'
@@ -66,7 +68,7 @@ export const keepsClusterData = ({ roles }: { readonly roles: readonly NodeRole[
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
 export const compareNodeNames = (a: { readonly name: string }, b: { readonly name: string }): number =>
-  a.name.localeCompare(b.name, 'en', { numeric: true })
+  compareNames(a.name, b.name)
 
 /** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
 export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]

@@ -1,6 +1,6 @@
 // Judges the metadata quorum (ZooKeeper or KRaft). `getQuorumStatus` says which nodes run, serve, and still have the
 // cluster's metadata on their disks. `classifyQuorumFailure` chooses the recovery that follows from that.
-import { compact, unique } from '../../collections.ts'
+import { compact, compareNames, unique } from '../../collections.ts'
 import type { StepResolution } from '../../engine/step.ts'
 import { adviseDoctor, adviseOnUnknown } from '../../model/advice.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -186,9 +186,7 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   )
   if (voterNodes.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
 
-  const nodes = voterNodes
-    .map((node) => toQuorumNode(view, node))
-    .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  const nodes = voterNodes.map((node) => toQuorumNode(view, node)).sort((a, b) => compareNames(a.name, b.name))
   const hasQuorum = view.quorum.known ? view.quorum.value : null
   const synced =
     view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null)

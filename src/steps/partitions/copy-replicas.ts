@@ -5,7 +5,7 @@
 // the cause, and the operator can force that start.
 //
 // `disks` has what the run has read of the replicas on the brokers' disks (see replica-disks.ts).
-import { compact, groupBy, sumBy, unique } from '../../collections.ts'
+import { compact, compareNames, groupBy, sumBy, unique } from '../../collections.ts'
 import { forEach, type Guard, nothingUnless, perform, type RunbookPart, type Step } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { findMissedFact, hasQuorum } from '../../judgement/brokers/status.ts'
@@ -58,7 +58,7 @@ const toFolder = ({ name, from, to }: PlannedReplicaCopy): ReplicaFolder => ({
 
 const groupIntoRoutes = (now: Survey, copies: readonly PlannedReplicaCopy[]): readonly CopyRoute[] => {
   const locate = (broker: number) => ({ broker, member: findBrokerNode(now, broker)?.name ?? '' })
-  const sorted = copies.toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  const sorted = copies.toSorted((a, b) => compareNames(a.name, b.name))
   return [...groupBy(sorted, ({ to }) => to.broker)].flatMap(([target, incoming]) =>
     [...groupBy(incoming, ({ from }) => from.broker)].map(([source, routeCopies]) => ({
       from: locate(source),

@@ -13,7 +13,7 @@
 // controller from leading the new quorum. They may also take replicas that lack records out of the ISR, and switch
 // unclean leader election off.
 
-import { compact, unique } from '../../collections.ts'
+import { compact, compareNames, unique } from '../../collections.ts'
 import { act, type Decision, type Guard, inspect, perform, type Step, type StepProgress } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
@@ -435,7 +435,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       const unseen = findUnseenController(now)
       if (unseen !== undefined) return unknownNodeState(unseen.name)
       const stopped = listKraftNodes(now).filter((node) => isController(node) && isKnownAs(node.state, 'stopped'))
-      const members = listNames(stopped).toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+      const members = listNames(stopped).toSorted(compareNames)
       if (members.length === 0) return { nothing: 'every controller runs' }
 
       // A controller whose disk has other metadata than this cluster's must not start.

@@ -1,4 +1,5 @@
 // Reads the feature levels of a cluster from any broker.
+import { compareNames } from '../../../collections.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { ClusterFeatures } from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
@@ -17,7 +18,7 @@ export const readFeatures = async (cluster: ClusterClient, signal: AbortSignal):
   if (answer === null) return unknown('the broker has refused the request', by)
 
   const { finalized = [], supported = [] } = answer
-  const sorted = finalized.toSorted((a, b) => a.name.localeCompare(b.name, 'en'))
+  const sorted = finalized.toSorted((a, b) => compareNames(a.name, b.name))
   const levels = Object.fromEntries(sorted.map(({ name, level }) => [name, level]))
   return known(
     { levels, newestMetadataVersion: supported.find(({ name }) => name === 'metadata.version')?.max ?? null },

@@ -2,6 +2,7 @@
 // builds the roster: the list of all pods that the cluster should have, including those that are missing.
 
 import type { V1Container, V1Deployment, V1LabelSelector, V1Pod, V1StatefulSet } from '@kubernetes/client-node'
+import { compareNames } from '../../../collections.ts'
 import { KdrError } from '../../../errors.ts'
 import { known } from '../../../model/known.ts'
 import type { NodeIdentification, NodeRole, PodSelectors, SavedNode } from '../../../model/node.ts'
@@ -553,5 +554,5 @@ export const listExpectedPods = (snapshot: KubeSnapshot, selectors: RoleSelector
 
   const roster = [...addStrimziNodes(withPod, snapshot, selectors), ...withoutPod, ...scaledDownRegistries]
   const lostBrokers = roster.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
-  return [...roster, ...lostBrokers].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  return [...roster, ...lostBrokers].sort((a, b) => compareNames(a.name, b.name))
 }

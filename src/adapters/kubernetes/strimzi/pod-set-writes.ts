@@ -2,7 +2,7 @@
 // It takes nodes out of their StrimziPodSet and puts them back, replaces lost volume claims, and raises the storage
 // size of a node pool.
 import type { V1PersistentVolumeClaim, V1Pod } from '@kubernetes/client-node'
-import { omitUndefined, pick } from '../../../collections.ts'
+import { compareNames, omitUndefined, pick } from '../../../collections.ts'
 import { hasCode, onCode } from '../../../errors.ts'
 import { retry } from '../../../ports/retry.ts'
 import { GIB } from '../../../units.ts'
@@ -48,7 +48,7 @@ export const movePodSetEntry = (
 
     const [listed, saved] = (['listed', 'saved'] as const).map((list) =>
       [...before[list].filter((pod) => !isThisNode(pod)), ...(list === to ? [entry] : [])].sort((a, b) =>
-        getPodName(a).localeCompare(getPodName(b), 'en', { numeric: true }),
+        compareNames(getPodName(a), getPodName(b)),
       ),
     )
 

@@ -8,7 +8,7 @@ import type {
   V1Pod,
   V1PodSpec,
 } from '@kubernetes/client-node'
-import { compact, omitUndefined, parseJsonObject, pick, unique } from '../../../collections.ts'
+import { compact, compareNames, omitUndefined, parseJsonObject, pick, unique } from '../../../collections.ts'
 import type { Known } from '../../../model/known.ts'
 import { parsePodOrdinal } from '../../../model/node.ts'
 import { findMainContainer, getPodName, type PodWaitReason } from '../read/pods.ts'
@@ -301,7 +301,7 @@ export const withSettingsAsEnv = (container: V1Container, node: StrimziNode, nod
   const volumes = (container.volumeMounts ?? [])
     .filter((mount) => mount.mountPath === `${DATA_ROOT}/${mount.name}`)
     .map((mount) => mount.name)
-    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+    .sort(compareNames)
   // The metadata log is on the volume that is marked for it, or else on the one with the lowest id.
   const metadataVolume =
     [...listPoolVolumes(node)].find(([, volume]) => volume.kraftMetadata === 'shared')?.[0] ?? volumes[0]

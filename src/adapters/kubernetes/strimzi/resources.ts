@@ -1,7 +1,7 @@
 // Lists Strimzi's custom resources, in the API version that the installed operator serves. They are changed like every
 // other object, by the functions of `objects.ts`.
 import type { V1ObjectMeta } from '@kubernetes/client-node'
-import { omitUndefined } from '../../../collections.ts'
+import { compareNames, omitUndefined } from '../../../collections.ts'
 import type { KubeClient } from '../client.ts'
 import { buildApiPath, findApiResource } from '../objects.ts'
 import { readAllPages } from '../resources.ts'
@@ -88,5 +88,4 @@ export const hasStrimziCondition = ({ status }: StrimziResource, type: string): 
   status?.conditions?.some((condition) => condition.type === type && condition.status === 'True') ?? false
 
 /** Returns whether `version` is older than `release`, which is written like `0.44`. */
-export const isStrimziBefore = (version: string, release: string): boolean =>
-  version.localeCompare(release, 'en', { numeric: true }) < 0
+export const isStrimziBefore = (version: string, release: string): boolean => compareNames(version, release) < 0

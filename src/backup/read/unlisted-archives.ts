@@ -32,7 +32,12 @@ import {
   MANIFEST_ENTRY_PATH,
 } from '../format/manifest.ts'
 import { hasObject, putSmallObject } from '../small-objects.ts'
-import { checkManifestConsistency, findBackupNameProblems, PART_END_MEMBER } from '../verify/check-manifest.ts'
+import {
+  buildPartEnd,
+  checkManifestConsistency,
+  findBackupNameProblems,
+  PART_END_BYTES,
+} from '../verify/check-manifest.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import { STORE_READ_CONCURRENCY } from './catalog.ts'
 import { readArchiveManifestInRange } from './read-archive.ts'
@@ -104,8 +109,8 @@ export const readFinalManifestOfPart = async (
   { name, bytes }: StoredObject,
   signal: AbortSignal,
 ): Promise<PartEnding> => {
-  const end = bytes - PART_END_MEMBER.length
-  if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(PART_END_MEMBER))
+  const end = bytes - PART_END_BYTES
+  if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(buildPartEnd()))
     return 'unclear'
 
   // A gzip member ends with the size of its content, in 4 bytes.

@@ -17,7 +17,7 @@ import {
   formatArchiveProblem,
   toArchiveProblems,
 } from '../format/errors.ts'
-import { buildStoredMember } from '../format/gzip-member.ts'
+import { buildStoredMember, computeStoredMemberBytes } from '../format/gzip-member.ts'
 import { computeMaxJsonBytes, computeMaxManifestBytes, parseJsonOrThrow } from '../format/json.ts'
 import {
   buildTarEndBlocks,
@@ -46,8 +46,11 @@ import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from 
  */
 const MAX_SEGMENT_BYTES = 256 * MIB
 
-/** The last gzip member of every part, which has the end of the tar. */
-export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndBlocks()])])
+/** The length of the last gzip member of every part, which has the end of the tar. */
+export const PART_END_BYTES = computeStoredMemberBytes(buildTarEndBlocks().length)
+
+/** Builds that member. As a constant, its checksum would make every diagnosis load a native library. */
+export const buildPartEnd = (): Buffer => Buffer.concat([...buildStoredMember([buildTarEndBlocks()])])
 
 /** After this many problems, kdr says only how many more there are. */
 const MAX_ROW_PROBLEMS = 100
@@ -120,7 +123,7 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       const end = partEnds.get(index + 1)
       // A part without entries is fine. One of several writers did not need it, so it has only the provisional manifest
       // with which every part begins.
-      if (end !== undefined && end + PART_END_MEMBER.length !== bytes)
+      if (end !== undefined && end + PART_END_BYTES !== bytes)
         report(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
     }
 

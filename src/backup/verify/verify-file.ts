@@ -31,7 +31,7 @@ import type { IndexedEntry } from '../format/manifest-index.ts'
 import { parseArchiveManifest } from '../format/manifest-json.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { type IndexedManifestPair, openEntryReader, withBorrowedBuffer } from '../read/read-entries.ts'
-import { PART_END_MEMBER } from './check-manifest.ts'
+import { buildPartEnd, PART_END_BYTES } from './check-manifest.ts'
 import { createJoinedReader, type FileRange, type JoinedReader, joinAdjacentRanges } from './joined-reads.ts'
 
 /** Returns the problems of a segment, one line each. */
@@ -136,7 +136,7 @@ function* listMemberChecks(
   let row = rows.next()
   for (const [partIndex, { name, bytes }] of backupManifest.parts.entries()) {
     const read = (start: number, end: number): Promise<Buffer> => store.read(name, { start, end }, signal)
-    const endOffset = bytes - PART_END_MEMBER.length
+    const endOffset = bytes - PART_END_BYTES
     // The provisional manifest reaches up to the part's first entry. In a part without entries, it reaches up to the
     // final manifest or the end of the tar.
     const entriesEnd = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : endOffset
@@ -161,7 +161,7 @@ function* listMemberChecks(
       }
     }
     const checkEnd = async () =>
-      (await read(endOffset, bytes)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar']
+      (await read(endOffset, bytes)).equals(buildPartEnd()) ? [] : ['it does not end like a tar']
     yield { where: `${name}: end`, file: name, start: endOffset, end: bytes, check: checkEnd }
   }
 }

@@ -253,7 +253,9 @@ const computeErrorWindow = (nodes: readonly ClusterNode[], now: Instant): Millis
 }
 
 const readServingErrors = (all: readonly string[], node: ClusterNode, nodes: readonly ClusterNode[], now: Instant) => {
-  const listSince = (window: Millis) => listRecentLines(all, node, now, window)
+  // No window is longer, so the older lines are searched only once.
+  const candidates = listRecentLines(all, node, now)
+  const listSince = (window: Millis) => listRecentLines(candidates, node, now, window)
   const tails = [1, 2, 3].map((count) => listSince(count * FETCH_PERIOD_MS))
   return findServingErrors(
     { all, recent: listSince(computeErrorWindow(nodes, now)), newest: listSince(RETRY_WINDOW_MS) },

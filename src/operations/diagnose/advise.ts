@@ -7,7 +7,10 @@ import { DIAGNOSIS_ASPECTS, type Diagnosis, type DiagnosisAdvice } from '../../m
 import { raceAbort } from '../../ports/async.ts'
 import { type Millis, seconds } from '../../units.ts'
 import type { DiagnosisPorts } from '../ports.ts'
+import { withAbandonedRestore } from '../waiting-restore.ts'
 import { type DiagnosisRequest, diagnose } from './diagnose.ts'
+import { findLeftChanges } from './left-changes.ts'
+import { adviseWithRun, findOpenRun } from './open-run.ts'
 import { buildDiagnosisView, type DiagnosisView } from './view.ts'
 
 /**
@@ -42,11 +45,9 @@ export const diagnoseAndAdvise = async (
   const { world, signal } = request
   const startMirror = async (pair: PairSettings | null) =>
     pair && (await import('./mirror.ts')).startMirrorDiagnosis(ports, world, pair, signal)
-  const [found, history, { findOpenRun, adviseWithRun }, { findLeftChanges }, judgeMirror] = await Promise.all([
+  const [found, history, judgeMirror] = await Promise.all([
     diagnose(request, ports),
     ports.readRuns(),
-    import('./open-run.ts'),
-    import('./left-changes.ts'),
     ports.findPair(world.name).then(startMirror),
   ])
 
@@ -61,7 +62,6 @@ export const diagnoseAndAdvise = async (
   const unreadRuns = history.views.flatMap(({ problem }) =>
     problem === null ? [] : `whether a colleague works on it: kdr could not read the shared runs (${problem.message})`,
   )
-  const { withAbandonedRestore } = await import('../waiting-restore.ts')
   const withUnreadRuns = {
     ...withAbandonedRestore(ofServers, history.store, survey),
     notSeen: [...ofServers.notSeen, ...unreadRuns],

@@ -23,6 +23,7 @@ import { defineCommand, type Invocation, type InvocationOf } from '../../invocat
 import { loadTextStyle, printLines, type TextStyle } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { openDiagnosisPorts } from '../../run/diagnosis-ports.ts'
+import { endIncident, noteIfClosed } from '../../run/incident.ts'
 import { watchRunHistory } from '../../run/team-history.ts'
 import { withWorld } from '../../wiring/world.ts'
 import { listDetachedVolumes } from './detached-volumes.ts'
@@ -171,9 +172,7 @@ export const endDiagnosedIncident = async (
   invocation: Invocation,
   { runs, survey, serverDiagnosis, openRun }: DiagnosisView,
 ) =>
-  runs === undefined || openRun?.state === 'running'
-    ? null
-    : (await import('../../run/incident.ts')).endIncident(invocation, runs, survey, serverDiagnosis)
+  runs === undefined || openRun?.state === 'running' ? null : endIncident(invocation, runs, survey, serverDiagnosis)
 
 export const getDiagnosisExit = (
   { diagnosis: { verdict, lostRecords }, clients }: DiagnosisView,
@@ -202,7 +201,7 @@ const diagnose = async (
     const { runs, openRun, survey } = diagnosed
     if (runs === undefined || openRun?.state !== 'stopped' || openRun.hasDeletedSet) return diagnosed
     // The end of the incident may have closed that run, and its advice is then out of date.
-    const isClosed = (await import('../../run/incident.ts')).noteIfClosed(invocation, runs, openRun.id)
+    const isClosed = noteIfClosed(invocation, runs, openRun.id)
     return isClosed ? diagnoseAndAdvise({ ...request, survey }, ports) : diagnosed
   }
 

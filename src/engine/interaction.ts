@@ -127,6 +127,8 @@ export interface RehearsalDeps<Options> {
    * as part of the preview, and does not fail the command.
    */
   readonly assumesFailure?: boolean
+  /** Shows the assumed failure as if the other roles of the failed nodes still worked. */
+  readonly observeWithOneRole?: SurveyTaker | undefined
   /**
    * The place where the real run records lost records, if this rehearsal is made for one. The rehearsal may find a loss
    * and then stop that run, and the finding must not get lost.

@@ -3,7 +3,6 @@
 import { advise, kdr, type Message, spellCommands } from '../model/advice.ts'
 import { listRecoveryArguments } from '../model/recovery.ts'
 import { DIAGNOSIS_ASPECTS, nameScenario } from '../model/survey.ts'
-import { hasFailedSharedNode } from '../survey/projection-disasters.ts'
 import type { RehearsalDeps } from './interaction.ts'
 
 export interface OtherRecovery {
@@ -13,8 +12,6 @@ export interface OtherRecovery {
   readonly note: Message
   /** The command that rehearses the other recovery. */
   readonly rehearsal: Message
-  /** Whether the failure has hit nodes that have several roles. */
-  readonly isDueToLayout: boolean
 }
 
 /** Returns the recovery that the diagnosis advises for the assumed failure, or null if it advises no other one. */
@@ -33,6 +30,5 @@ export const findOtherRecovery = async (deps: RehearsalDeps<never>): Promise<Oth
     because: spellCommands(incident.because, deps.selection),
     note: advise`this failure needs another recovery, ${kdr('recover', scenario)}: ${incident.because}`,
     rehearsal: kdr('recover', ...words, '--dry-run', '--assume-failure'),
-    isDueToLayout: hasFailedSharedNode(now),
   }
 }

@@ -144,7 +144,7 @@ export const rehearse = async <Options>(
   await walkRunbook(parts, adapt(createDryRunInterpreter(rehearsal), rehearsal))
 
   const { lacksData, changes, endsAt } = rehearsal
-  const { outcome, exit, message: why, hint: rehearsalHint, verdict } = judgeRehearsal(rehearsal, other)
+  const { outcome, exit, message: why, hint: rehearsalHint, verdict } = await judgeRehearsal(rehearsal, other)
   const absentFailure = await findAbsentFailure(rehearsal)
   let hint = rehearsalHint
   if (absentFailure !== null) hint = kdr('recover', absentFailure, '--dry-run', '--assume-failure')
@@ -182,18 +182,35 @@ export const rehearse = async <Options>(
   }
 }
 
+type RehearsalEnding = Pick<RunResult, 'outcome' | 'exit'> & Pick<RunHalt, 'message' | 'hint' | 'verdict'>
+
+/**
+ * Returns the problem that remains if the failed nodes keep their other roles, or null. A lost quorum is refused first,
+ * and so hides a wrong flag or a node that is really down. Only a second, silent rehearsal shows those.
+ */
+const findProblemWithOneRole = async (deps: RehearsalDeps<never>, halt: RunHalt): Promise<RehearsalEnding | null> => {
+  const { observeWithOneRole: observe, ...rest } = deps
+  if (observe === undefined) return halt
+  const result = await rehearse({ ...rest, observe, events: () => {} })
+  return result.exit === 'ok' ? null : { ...result, message: result.why }
+}
+
 /** Returns how the rehearsal ends. If the failure is only assumed, a refusal on the way is part of the preview. */
-const judgeRehearsal = ({ deps, halt, isOver }: RehearsalState, other: OtherRecovery | null) => {
+const judgeRehearsal = async (
+  { deps, halt, isOver }: RehearsalState,
+  other: OtherRecovery | null,
+): Promise<RehearsalEnding> => {
+  const failsCommand = halt !== null && (!deps.assumesFailure || isOver || halt.outcome !== 'refused')
   if (other !== null) {
     // A cluster that is really broken, or a wrong flag, still fails the command. The layout of its nodes does not.
-    if (halt !== null && (isOver || halt.outcome !== 'refused') && !other.isDueToLayout)
-      return { ...pick(halt, ['outcome', 'exit', 'message', 'verdict']), hint: other.rehearsal }
+    const problem = failsCommand ? await findProblemWithOneRole(deps, halt) : null
+    if (problem !== null) return { ...pick(problem, ['outcome', 'exit', 'message', 'verdict']), hint: other.rehearsal }
     const verdict = buildVerdict({ cause: 'other-recovery', detail: other.because })
     const message = `${REHEARSED.message}; this failure needs another recovery: ${other.because}`
     return { ...REHEARSED, message, hint: other.rehearsal, verdict }
   }
   if (halt === null) return REHEARSED
-  if (!deps.assumesFailure || isOver || halt.outcome !== 'refused') return halt
+  if (failsCommand) return halt
   const detail = `in this failure, a person would have to help: ${halt.message}`
   return { ...REHEARSED, message: `${REHEARSED.message}; ${detail}`, verdict: buildVerdict({ detail }) }
 }

@@ -156,7 +156,8 @@ const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Opti
   if (scope.dryRun) {
     const needsHistory = runbook.checkOtherRuns !== undefined && !assumesFailure
     const history = needsHistory ? { runs: await ports.openHistory(world), own: null } : undefined
-    return (await import('../engine/rehearsal.ts')).rehearse({ ...reading, history, assumesFailure })
+    const { rehearse } = await import('../engine/rehearsal.ts')
+    return rehearse({ ...reading, history, assumesFailure, observeWithOneRole: world.observeWithOneRole })
   }
 
   if (world.write === null) throw new Error('a run needs a world with a write half')

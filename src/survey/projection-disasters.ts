@@ -41,6 +41,8 @@ import { listSeenNodes } from './seen-nodes.ts'
 
 export interface ProjectedDisaster {
   readonly survey: Survey
+  /** The same failure as if the other roles of the failed nodes still worked. Without it, `survey` applies. */
+  readonly withOneRole?: Survey
   /** What is assumed, for example `as if broker 2 had failed`. */
   readonly description: string
 }
@@ -160,6 +162,9 @@ const projectRegistryFailed = (survey: Survey, names: readonly string[]): Survey
   }))
 }
 
+const projectNodesStopped = (survey: Survey, names: readonly string[]): Survey =>
+  names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
+
 /**
  * Projects that these nodes have failed with every role that they have. `brokers` may also name brokers whose node kdr
  * does not know.
@@ -169,13 +174,9 @@ const projectNodesFailed = (
   names: readonly string[],
   brokers = listBrokersOn(survey, names),
 ): Survey => {
-  const stopped = names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
+  const stopped = projectNodesStopped(survey, names)
   return projectRegistryFailed(projectBrokersFailed(projectVotersFailed(stopped, names), brokers), names)
 }
-
-/** Whether the failure that this survey pretends has stopped a node with several roles. */
-export const hasFailedSharedNode = ({ members }: Survey): boolean =>
-  valueOrSafeChoice(members, []).some(({ state, roles }) => state.by === PROJECTED_SOURCE && roles.length > 1)
 
 const projectAllFailed = (survey: Survey, names: readonly string[]): ProjectedDisaster | null =>
   names.length === 0
@@ -187,8 +188,14 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null =>
   projectAllFailed(survey, listQuorumNodeNames(survey))
 
 /** Projects that all Schema Registry instances have failed. Returns null if there are none. */
-export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null =>
-  projectAllFailed(survey, listNodeNames(survey, 'schema-registry'))
+export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {
+  const names = listNodeNames(survey, 'schema-registry')
+  const disaster = projectAllFailed(survey, names)
+  // A broker on a stopped node would count as down.
+  const brokerNodes = listNodeNames(survey, 'broker')
+  const ownNodes = names.filter((name) => !brokerNodes.includes(name))
+  return disaster && { ...disaster, withOneRole: projectRegistryFailed(projectNodesStopped(survey, ownNodes), names) }
+}
 
 /** Projects that the brokers which `select` chooses have failed with their nodes. Returns null if it chooses none. */
 export const projectBrokersLost = (
@@ -204,6 +211,7 @@ export const projectBrokersLost = (
   })
   return {
     survey: projectNodesFailed(survey, names, ids),
+    withOneRole: ids.reduce(projectBrokerDown, projectNodesStopped(survey, names)),
     description: `as if broker ${ids.join(' and ')} had failed${otherRoles.join('')}`,
   }
 }

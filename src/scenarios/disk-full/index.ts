@@ -87,6 +87,7 @@ export const diskFullScenario: Scenario = {
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
     return {
       survey: projectNode(withBrokerDown.survey, node.name, { volumes }),
+      withOneRole: projectNode(withBrokerDown.withOneRole ?? withBrokerDown.survey, node.name, { volumes }),
       description: `as if the disk of broker ${id} were full`,
     }
   },

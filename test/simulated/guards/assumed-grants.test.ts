@@ -6,6 +6,7 @@ import { injectSimKill, injectSimTotalLoss } from '../../../src/adapters/simulat
 import type { SimNode } from '../../../src/adapters/simulated/state.ts'
 import { joinGrantFlags } from '../../../src/engine/approval.ts'
 import type { AskedGate } from '../../../src/engine/events.ts'
+import { unknown } from '../../../src/model/known.ts'
 import type { ClusterNode, NodeRole } from '../../../src/model/node.ts'
 import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { seconds } from '../../../src/units.ts'
@@ -185,5 +186,50 @@ it('still exits 5 if the recovery refuses because of a real failure', async () =
   expect(await readJson('recover single-broker --dry-run --assume-failure')).toMatchObject({
     exitCode: 5,
     hint: 'kdr recover multi-broker --dry-run --assume-failure --cluster prod',
+  })
+})
+
+describe('a lost quorum of combined nodes hides no other ending', () => {
+  it.each([
+    ['9', 'there is no broker 9'],
+    ['1', 'broker 1 is not down'],
+  ])('exits 5 for the wrong --gone %s, and says why', async (id, why) => {
+    const { kdr } = await stage(LAYOUTS['three combined nodes'])
+    const { code, text } = await kdr(`recover multi-broker --gone ${id} --dry-run --assume-failure`)
+    expect(code).toBe(5)
+    expect(text).toContain(why)
+  })
+
+  it('exits 5 if another node is really down', async () => {
+    const { cluster, readJson, diagnose } = await stage(LAYOUTS['three combined nodes'])
+    killBrokers(cluster, (id) => id === 3)
+    await diagnose()
+    expect(await readJson('recover single-broker --dry-run --assume-failure')).toMatchObject({
+      exitCode: 5,
+      why: expect.stringContaining('brokers 1 and 3 are down'),
+      hint: 'kdr recover quorum --dry-run --assume-failure --cluster prod',
+    })
+  })
+
+  it('exits 7 if kdr cannot see which broker a node runs', async () => {
+    const { cluster, readJson } = await stage(LAYOUTS['three combined nodes'])
+    const { platform } = cluster.ports
+    const { members } = platform
+    const addNode = (node: ClusterNode): ClusterNode => ({
+      ...node,
+      name: 'kafka4',
+      roles: ['broker'],
+      id: unknown('its settings are unreadable', node.id.by),
+      addresses: [],
+    })
+    platform.members = async (signal) => {
+      const nodes = await members(signal)
+      return [...nodes, ...nodes.slice(0, 1).map(addNode)]
+    }
+    expect(await readJson('recover multi-broker --dry-run --assume-failure')).toMatchObject({
+      exitCode: 7,
+      why: expect.stringContaining('kafka4'),
+      hint: 'kdr recover quorum --dry-run --assume-failure --cluster prod',
+    })
   })
 })

@@ -13,6 +13,7 @@ import { isKnownAs } from '../../../model/known.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../model/survey.ts'
 import type { World } from '../../../operations/world.ts'
 import type { Scenario } from '../../../scenarios/shared/scenario.ts'
+import type { ProjectedDisaster } from '../../../survey/projection-disasters.ts'
 import type { InvocationOf } from '../../invocation.ts'
 import { printWrapped } from '../../output/text.ts'
 import { chooseStoreByLocation, withStore } from '../../wiring/backup-store.ts'
@@ -99,7 +100,7 @@ export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario
   const { world } = opened
   let isAnnounced = false
 
-  const withFailure = (survey: Survey): Survey => {
+  const withFailure = (survey: Survey): ProjectedDisaster => {
     const example = scenario.example(survey, options.broker ?? null, args[1] ?? options.group)
     if (example === null)
       throw new KdrError(`kdr could not see enough of ${world.name} to assume this failure`, {
@@ -109,13 +110,17 @@ export const assumeFailure = async (given: RecoverInvocation, scenario: Scenario
       })
     if (!isAnnounced) announce(`ASSUMED FAILURE: this is the plan ${example.description}.`)
     isAnnounced = true
-    return example.survey
+    return example
   }
 
   // Ignore the earlier survey `_base`, because it already shows the assumed failure. Read the real cluster each time.
-  const observe: World['observe'] = async (aspects, _base, ...rest) =>
-    withFailure(
-      await world.observe(unique([...STANDARD_ASPECTS, ...(scenario.aspects ?? []), ...aspects]), null, ...rest),
-    )
-  return { ...opened, world: { ...world, observe, write: null } }
+  const observeWith =
+    (select: (example: ProjectedDisaster) => Survey): World['observe'] =>
+    async (aspects, _base, ...rest) => {
+      const allAspects = unique([...STANDARD_ASPECTS, ...(scenario.aspects ?? []), ...aspects])
+      return select(withFailure(await world.observe(allAspects, null, ...rest)))
+    }
+  const observe = observeWith(({ survey }) => survey)
+  const observeWithOneRole = observeWith(({ survey, withOneRole }) => withOneRole ?? survey)
+  return { ...opened, world: { ...world, observe, observeWithOneRole, write: null } }
 }

@@ -36,7 +36,7 @@ const LONG_SIMULATIONS = ['test/long/{*-simulated,disturbed-calls,hidden-facts}.
 const long = { testTimeout: 3_600_000, hookTimeout: 600_000 }
 
 /** In a clean checkout, vitest starts the smallest files last. These are small, but take longest. */
-const LONGEST_FILES = /\/real\/(every-scenario-4|backup-round-trip|released-4)\.test\.ts$/
+const LONGEST_FILES = /\/real\/(backup-round-trip|released-4)\.test\.ts$/
 
 class LongestFirstSequencer extends BaseSequencer {
   override async sort(files: TestSpecification[]) {

@@ -103,7 +103,7 @@ export const SCHEDULE = [
     when: 'ci',
     tier: 'real',
     files: [
-      'real/(every-scenario-4|released-4|backup-round-trip|backup-stores)',
+      'real/(released-4|backup-round-trip|backup-stores)',
       'real/(installed|alerts|terminal|closed-terminal|screen|secrets|client-properties)',
     ],
   },

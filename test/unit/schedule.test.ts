@@ -74,7 +74,7 @@ it('CI has the released samples, the guards, a real backup and restore, and a re
   const required = toFiles(
     '(released/*|real/released-4)',
     '(unit|simulated)/*guard*',
-    'real/(backup-round-trip|every-scenario-4)',
+    'real/(backup-round-trip|drill)',
     '(docker|kubernetes)/recovery',
     'hosts/hosts',
   )
@@ -87,7 +87,7 @@ describe.each(TURNS)('the release with the minor version %i', (turn) => {
   it('runs every scenario on processes, in Docker and on Kubernetes, and the quorum in both modes', () => {
     const whole = toFiles(
       'long/(drills-messy-cluster|every-scenario-(docker|kubernetes))',
-      'real/complete-loss',
+      'real/(every-scenario-4|complete-loss)',
       'long/quorum-(processes|dead-ends|empty-zookeeper|empty-controllers)',
     )
     expect(jobs.map(({ name }) => name)).toEqual(expect.arrayContaining(whole))

@@ -1,6 +1,7 @@
 // Notices a backup store that hangs. A request to such a store fails only after all its retries, which takes over a
 // minute, and a request to a hung network folder never fails. The duration of a backup proves nothing, because an
 // upload may just be slow. So while a backup is late, kdr asks the store a small question, and times the answer.
+import { errorText } from '../../errors.ts'
 import type { Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -11,7 +12,7 @@ import type { ProtectStatus } from './status.ts'
 /** A backup is late this long after it was due. */
 const LATE_AFTER_MS = seconds(5)
 const ANSWER_TIMEOUT_MS = seconds(10)
-/** No object has this name. Any answer will do, also an error. */
+/** No object has this name. */
 const PROBE_NAME = 'kdr-protect-probe'
 
 interface StoreWatchSetup {
@@ -21,21 +22,25 @@ interface StoreWatchSetup {
   readonly every: Millis
 }
 
-/** Asks the store once, and keeps the problem `store` up to date until it answers. */
-const probeStore = async ({ store, clock }: StoreWatchSetup, status: ProtectStatus, answered: AbortController) => {
-  const { signal } = answered
-  const stopWaiting = () => answered.abort()
-  store.head(PROBE_NAME, signal).then(stopWaiting, stopWaiting)
+/** Asks the store once, and calls `onSilence` now and then until it answers. Returns the request's error, or null. */
+const probeStore = async (
+  { store, clock }: StoreWatchSetup,
+  onSilence: (text: Message) => void,
+  ended: AbortController,
+): Promise<Message | null> => {
+  const { signal } = ended
+  let failure: Message | null = null
+  store
+    .head(PROBE_NAME, signal)
+    .catch((error: unknown) => {
+      failure = errorText(error)
+    })
+    .finally(() => ended.abort())
 
-  // An error of the store says more than its silence, so the watch neither replaces nor clears one.
-  let ownProblem: Message | undefined
-  const hasOtherProblem = () => ![undefined, ownProblem].includes(status.problems.get('store')?.text)
   for (let waited = ANSWER_TIMEOUT_MS; ; waited += ANSWER_TIMEOUT_MS) {
     await clock.sleep(ANSWER_TIMEOUT_MS, signal).catch(() => {})
-    if (signal.aborted) return { mayClear: !hasOtherProblem() }
-    if (hasOtherProblem()) continue
-    ownProblem = `${store.location} has not answered for ${formatDuration(waited)}`
-    status.setProblem('store', ownProblem)
+    if (signal.aborted) return failure
+    onSilence(`${store.location} has not answered for ${formatDuration(waited)}`)
   }
 }
 
@@ -43,11 +48,26 @@ const probeStore = async ({ store, clock }: StoreWatchSetup, status: ProtectStat
 export const watchStore = async (setup: StoreWatchSetup, status: ProtectStatus, signal: AbortSignal): Promise<void> => {
   const { clock, every } = setup
   const isLate = () => status.moment === null || clock.now() - status.moment.at > every + LATE_AFTER_MS
-  const probe = async (): Promise<void> => {
-    const { mayClear } = await withOwnSignal(signal, (own) => probeStore(setup, status, own))
-    if (mayClear && !signal.aborted) status.clearProblem('store')
+
+  // An error that another task has met says more than silence, so the watch neither replaces nor clears one.
+  let ownProblem: Message | null = null
+  const hasOwnProblem = () => status.problems.get('store')?.text === ownProblem
+  const report = (text: Message): void => {
+    if (status.problems.has('store') && !hasOwnProblem()) return
+    ownProblem = text
+    status.setProblem('store', text)
   }
-  await repeatEvery(clock, ANSWER_TIMEOUT_MS, probe, signal, isLate).catch((error: unknown) => {
-    if (!signal.aborted) throw error
-  })
+
+  // Only a request that has worked, or a new backup, shows that the store works again.
+  const check = async (): Promise<void> => {
+    const failure = isLate() ? await withOwnSignal(signal, (own) => probeStore(setup, report, own)) : null
+    if (signal.aborted || !hasOwnProblem()) return
+    if (failure === null) status.clearProblem('store')
+    else report(failure)
+  }
+  await repeatEvery(clock, ANSWER_TIMEOUT_MS, check, signal, () => isLate() || hasOwnProblem()).catch(
+    (error: unknown) => {
+      if (!signal.aborted) throw error
+    },
+  )
 }

@@ -18,9 +18,10 @@ const startWatch = (latency: number) => {
   const store = {
     location: 's3://backups',
     requests: 0,
+    error: null as Error | null,
     head: (_: string, signal: AbortSignal) => {
       store.requests += 1
-      return clock.sleep(latency, signal).then(() => null)
+      return clock.sleep(latency, signal).then(() => (store.error === null ? null : Promise.reject(store.error)))
     },
   }
   const stopping = new AbortController()
@@ -62,4 +63,30 @@ it('neither replaces nor clears an error of the store', async () => {
   await clock.sleep(seconds(60))
   await stop()
   expect(why()).toContain('access denied')
+})
+
+it('does not take a request that has timed out for a store that works again', async () => {
+  const { clock, store, log, why, stop } = startWatch(seconds(25))
+  store.error = new Error('the request timed out')
+  await clock.sleep(seconds(45))
+  expect(why()).toContain('the request timed out')
+  await clock.sleep(seconds(60))
+  expect(log).toEqual(['store: s3://backups has not answered for 10 s'])
+
+  store.error = null
+  await clock.sleep(seconds(15))
+  await stop()
+  expect(log.slice(1)).toEqual([expect.stringContaining('store: works again')])
+})
+
+it('ends its alarm after a new backup, even if its own request keeps failing', async () => {
+  const { clock, status, store, stop } = startWatch(seconds(12))
+  store.error = new Error('access denied')
+  await clock.sleep(seconds(35))
+  expect(status.problems.has('store')).toBe(true)
+
+  status.moment = { at: clock.now(), backup: 'next' }
+  await clock.sleep(seconds(10))
+  await stop()
+  expect(status.problems.has('store')).toBe(false)
 })

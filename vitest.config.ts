@@ -6,7 +6,15 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 const experimental = { fsModuleCache: true, fsModuleCachePath: '.cache/vitest' }
 
 // Simulated runs make many short-lived objects: a larger young generation saves a quarter of their time.
-const execArgv = ['--min-semi-space-size=64', '--max-semi-space-size=64']
+const YOUNG_GENERATION_FLAGS = ['--min-semi-space-size=64', '--max-semi-space-size=64']
+
+// Each backup and each command allocates buffers of some MiB. By default, V8 collects the whole heap after every 64 MiB
+// of them, which doubles the time of these tests. Node refuses a flag that its V8 lacks, so only the Node of
+// the slow tiers gets these.
+const BUFFER_FLAGS = ['--external-memory-accounted-in-global-limit', '--initial-old-space-size=1024']
+
+const NODE_MAJOR = Number.parseInt(process.versions.node, 10)
+const execArgv = [...YOUNG_GENERATION_FLAGS, ...(NODE_MAJOR === 24 ? BUFFER_FLAGS : [])]
 
 // In the background, a test gets a twentieth of a core while the machine is busy. All pairs are twenty times the work.
 const simulationTimeout = process.env['KDR_TEST_BACKGROUND'] || process.env['KDR_PAIRS'] === 'all' ? 1_800_000 : 120_000
@@ -19,11 +27,11 @@ const tier = (name: string, include: string[], test: Record<string, unknown> = {
 
 // From version 24 on, Node loads TypeScript itself. Vite's loader turns every use of an import into a call, which costs
 // a simulation about a quarter of its time.
-const loader = Number.parseInt(process.versions.node, 10) >= 24 ? { viteModuleRunner: false, nodeLoader: false } : {}
+const loader = NODE_MAJOR >= 24 ? { viteModuleRunner: false, nodeLoader: false } : {}
 
 /** These files replace modules or their exports. Only Vite's loader supports that. */
 const RELOADING_FILES = [
-  'test/simulated/restore/{planted-mistakes,restore-libraries,restore-releases}.test.ts',
+  'test/simulated/restore/{planted-mistakes,restore-libraries}.test.ts',
   'test/unit/adapters/stores/renewed-credentials.test.ts',
 ]
 

@@ -52,10 +52,19 @@ it.each(['an older backup', 'a moment'])('holds the records after %s until they 
 })
 
 it.each(['', ' --exclude-topic people'])('holds the newer backups if the search for them fails%s', async (flags) => {
-  const { restore, older, good, staysAfterPrune } = await stage()
-  const search = await import('../../../src/backup/resets/newer-backup.ts')
-  vi.spyOn(search, 'findNewerBackup').mockRejectedValueOnce(new Error('timed out'))
+  const { cluster, restore, older, good, staysAfterPrune } = await stage()
+  const { clock } = cluster.ports
+  const deadline = clock.deadline.bind(clock)
+  // Only the search runs out of time, so the restore can still write its note.
+  const timeout = vi
+    .spyOn(clock, 'deadline')
+    .mockImplementation((...args) =>
+      new Error('caller').stack?.includes('searchNewerBackup')
+        ? AbortSignal.abort(new Error('timed out'))
+        : deadline(...args),
+    )
   expect(await restore(`${older} all${flags}`)).toContain('kdr could not (timed out)')
+  timeout.mockRestore()
   expect(await staysAfterPrune()).toBe(true)
   await restore(`${good} all`)
   expect(await staysAfterPrune()).toBe(false)

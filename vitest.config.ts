@@ -40,6 +40,9 @@ const RELOADING_FILES = [
 const inProcess = { isolate: false, exclude: RELOADING_FILES, experimental: { ...experimental, ...loader } }
 const simulation = { testTimeout: simulationTimeout, hookTimeout: simulationTimeout, execArgv }
 
+/** They resume released runs on the simulation, and so need its settings. */
+const RELEASED_SIMULATIONS = 'test/released/opens-*.test.ts'
+
 const LONG_SIMULATIONS = ['test/long/{*-simulated,disturbed-calls,hidden-facts}.test.ts']
 const long = { testTimeout: 3_600_000, hookTimeout: 600_000 }
 
@@ -61,9 +64,14 @@ export default defineConfig({
       tier(
         'unit',
         ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
-        { ...inProcess, testTimeout: 60_000, setupFiles: [MATCHERS, 'test/helpers/property-seed.ts'] },
+        {
+          ...inProcess,
+          exclude: [...RELOADING_FILES, RELEASED_SIMULATIONS],
+          testTimeout: 60_000,
+          setupFiles: [MATCHERS, 'test/helpers/property-seed.ts'],
+        },
       ),
-      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], {
+      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts', RELEASED_SIMULATIONS], {
         ...inProcess,
         ...simulation,
       }),

@@ -77,6 +77,7 @@ export const SCHEDULE = [
       'simulated/*/restore-(gaps|sabotage|releases|unseen|moment|rights|omitted-resources)',
       'simulated/*/(recover-purged|rolled-back-logs|deleted-schema|recover-data-history|getting-started)',
       'simulated/*/diagnose-(clients|unfinished-restore)',
+      'simulated/*/(skipped-ids|restore-writing-client|kraft-names)',
     ],
   },
 
@@ -92,6 +93,7 @@ export const SCHEDULE = [
       'simulated/*/(operator|stall-evidence|zookeeper-sets|removed-segments|one-diagnosis|elections|expired-certificates)',
       'simulated/*/(*kill|plan|disk-full|stuck-partitions|stalled-disk|unclean-elections)',
       'simulated/searches/(disturbed-calls|seeds|life|losses|random-faults|follow-next|every-scenario|unreachable-broker)',
+      'simulated/*/(schema-registry|named-recovery)',
     ],
   },
 

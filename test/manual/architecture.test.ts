@@ -13,10 +13,12 @@ it.each(PAGES)('every file and folder that %s names exists', (page) => {
   expect(paths.filter((name) => !existsSync(path.join(ROOT, name)))).toEqual([])
 })
 
+const sources = readdirSync(path.join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
+  .filter((file) => file.endsWith('.ts'))
+  .map((file) => read(path.join('src', file)))
+const sourceWords = new Set(sources.join('\n').match(/\w+/g))
+
 it.each(PAGES)('every function and type that %s names exists in the source', (page) => {
-  const files = readdirSync(path.join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
-  const source = files.flatMap((file) => (file.endsWith('.ts') ? [read(path.join('src', file))] : []))
-  const words = new Set(source.join('\n').match(/\w+/g))
   const names = [...read(page).matchAll(/`([A-Za-z]+[a-z][A-Z]\w+)`/g)].map(([, name = '']) => name)
-  expect(names.filter((name) => !words.has(name) && name !== 'devDependencies')).toEqual([])
+  expect(names.filter((name) => !sourceWords.has(name) && name !== 'devDependencies')).toEqual([])
 })

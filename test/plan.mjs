@@ -232,7 +232,8 @@ const QUICK = {
   ],
 }
 
-const LEFT_TO_RELEASE = 'sweeps (npm run test:exhaustive), and what takes hours (npm run test:long)'
+const LEFT_TO_RELEASE =
+  'sweeps and the cases outside the samples (npm run test:exhaustive), and what takes hours (npm run test:long)'
 const CI_TIER_NAMES = [...Object.keys(CI), BACKGROUND.name].join(', ')
 
 const RUNS = {

@@ -9,6 +9,12 @@ const DISASTERS_ALL = process.env['KDR_DISASTERS'] === 'all'
 export const countSeeds = (all: number): number =>
   Number(process.env['KDR_SEEDS'] ?? (DISASTERS_ALL ? all : Math.ceil(all / 3)))
 
+/** Whether to play a case: CI plays only those of its sample, and KDR_DISASTERS=all plays each. */
+export const isSampled = (isInSample: boolean): boolean => isInSample || DISASTERS_ALL
+
+/** Returns `sample` for CI, and `all` with KDR_DISASTERS=all. */
+export const sampleOrAll = <T>(sample: T, all: T): T => (DISASTERS_ALL ? all : sample)
+
 /** Returns the seeds of KDR_SEED=7,12, or else the first `count` seeds. */
 export const chooseSeeds = (count: number): readonly number[] =>
   process.env['KDR_SEED']?.split(',').map(Number) ?? Array.from({ length: count }, (_, at) => at + 1)

@@ -58,7 +58,7 @@ const parseLine = (line: string) => JSON.parse(line) as { readonly type: string;
 
 /**
  * Returns the numbers of the journal lines at which to kill a run: the lines around effects, and for `torn` only those
- * of the first effect. The first case of a file adds one line of each type. A later case leaves out the effects of the
+ * of the first effect. `addsEachType` adds one line of each type. A later case of a file leaves out the effects of the
  * steps in `killedSteps`, except its own first effect. KDR_KILLS=all takes every line for `after`, and one line of each
  * type for `torn`.
  */
@@ -66,11 +66,12 @@ export const selectKillLines = (
   kind: 'after' | 'torn',
   lines: readonly string[],
   killedSteps: ReadonlySet<string> = new Set(),
+  addsEachType = killedSteps.size === 0,
 ): readonly number[] => {
   const parsed = lines.map(parseLine)
   const types = parsed.map(({ type }) => type)
   // A run without effects has no other lines to offer.
-  const takesEachType = KILLS_ALL || killedSteps.size === 0 || !types.includes('step.intent')
+  const takesEachType = KILLS_ALL || addsEachType || !types.includes('step.intent')
   return parsed.flatMap(({ type, step }, at) => {
     const isEffect = EFFECT_LINE_TYPES.has(type)
     const isChosen =
@@ -90,14 +91,15 @@ const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | '
   return { second, result: await resumeAfterKill(second, killCase.given) }
 }
 
-export const describeKills = (cases: readonly KillCase[]): void => {
+const describeCases = (cases: readonly KillCase[], testsEngine: boolean): void => {
   const killedSteps = { after: new Set<string>(), torn: new Set<string>() }
   describe.each(cases)('a run that is killed just before or after each change: $name', (killCase) => {
     const { outcome = 'recovered', invariants = listViolations } = killCase
     const end = (simulation: Simulation) =>
       killCase.same?.(simulation, snapshotEndState(simulation)) ?? snapshotEndState(simulation)
     // The engine handles a torn line in the same way for every case.
-    const kinds = KILLS_ALL || killCase === cases[0] ? (['after', 'torn'] as const) : (['after'] as const)
+    const kinds =
+      KILLS_ALL || (testsEngine && killCase === cases[0]) ? (['after', 'torn'] as const) : (['after'] as const)
     it.each(kinds)(
       'resumes to the same state as without a kill (kind of kill: %s)',
       async (kind) => {
@@ -110,7 +112,7 @@ export const describeKills = (cases: readonly KillCase[]): void => {
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
         const journal = unkilled.store.find(run).read().lines
-        const lines = selectKillLines(kind, journal, killedSteps[kind])
+        const lines = selectKillLines(kind, journal, killedSteps[kind], testsEngine && killedSteps[kind].size === 0)
         for (const { type, step } of journal.map(parseLine)) if (type === 'step.intent') killedSteps[kind].add(step)
         expect(lines).not.toEqual([])
         for (const line of lines) {
@@ -124,3 +126,12 @@ export const describeKills = (cases: readonly KillCase[]): void => {
     )
   })
 }
+
+/** Kills each case around its changes. The first case is also killed at a line of each type, and in a torn line. */
+export const describeKills = (cases: readonly KillCase[]): void => describeCases(cases, true)
+
+/**
+ * Kills each case only around its changes, unless KDR_KILLS=all. The engine handles the other lines in the same way for
+ * every scenario, and brokers/kill.test.ts tests that.
+ */
+export const describeKillsAtChanges = (cases: readonly KillCase[]): void => describeCases(cases, false)

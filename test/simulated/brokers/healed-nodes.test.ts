@@ -1,4 +1,5 @@
 // A failure that ends by itself after its diagnosis: kdr touches no node, verifies, and notices if the failure returns.
+
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { killSimNode, pauseSimNode, startSimNode } from '../../../src/adapters/simulated/lifecycle.ts'
@@ -13,6 +14,7 @@ import type { QuorumVoter } from '../../../src/model/quorum.ts'
 import { STANDARD_ASPECTS, type Survey } from '../../../src/model/survey.ts'
 import { buildResumedOptions } from '../../../src/operations/recover/options.ts'
 import { minutes, seconds } from '../../../src/units.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { quorumRunbook, registryRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { diagnoseNow, runCommand } from '../follow-next.ts'
@@ -261,6 +263,10 @@ const recoverPausingBroker = async (
 
 describe('a broker that keeps pausing, and works only between the pauses', () => {
   const PATTERNS = ['pw', 'wp', 'ppw', 'wwp', 'pwwww']
+  // CI leaves the view `paused` with most patterns to the first test.
+  const VIEWED_PATTERNS = PATTERNS.flatMap((pattern) =>
+    (['paused', 'silent'] as const).map((view) => [view, pattern] as const),
+  ).filter(([view, pattern]) => isSampled(view === 'silent' || pattern === 'pwwww'))
 
   it.each(PATTERNS)(
     'is restarted with --if-needed if the platform shows it pausing in the pattern %s',
@@ -270,7 +276,7 @@ describe('a broker that keeps pausing, and works only between the pauses', () =>
     },
   )
 
-  it.each(PATTERNS.flatMap((pattern) => (['paused', 'silent'] as const).map((view) => [view, pattern] as const)))(
+  it.each(VIEWED_PATTERNS)(
     'is restarted by the command that the diagnosis advises for a slow broker, if it appears %s in the pattern %s',
     async (view, pattern) => {
       const { exit, why, touched } = await recoverPausingBroker(view, pattern, false)

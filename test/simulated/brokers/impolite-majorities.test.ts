@@ -1,10 +1,12 @@
 // Several brokers lost on clusters as people run them: all replicas crashed at once, brokers that nothing runs any
 // more, and reassignments that wait for a broker which will not come back.
+
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { KdrError } from '../../../src/errors.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
@@ -124,6 +126,7 @@ it.each<readonly [string, (clock: Simulation['clock']) => Promise<never>]>([
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
 })
 
+// CI plays the two longest of these tests in one mode each.
 describe.each(['zookeeper', 'kraft'] as const)(
   'the recovery of a %s cluster with replicas on a broker that no longer exists',
   (mode) => {
@@ -138,41 +141,47 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(listViolations(simulation)).toEqual([])
     })
 
-    it('moves the replicas of that broker with --gone, whether or not another broker is down', async () => {
-      for (const dead of [[], [2]]) {
-        const simulation = openSimulation({ mode, topics: [ORDERS, old] })
-        for (const broker of dead) await simulation.faults.inject('kill-broker', { broker }, NO_ABORT)
-        await simulation.clock.sleep(30_000)
-        const { result } = await run(simulation, { gone: [9] })
-        expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-        expect(simulation.world.partitions().some(({ replicas }) => replicas.includes(9))).toBe(false)
-      }
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'moves the replicas of that broker with --gone, whether or not another broker is down',
+      async () => {
+        for (const dead of [[], [2]]) {
+          const simulation = openSimulation({ mode, topics: [ORDERS, old] })
+          for (const broker of dead) await simulation.faults.inject('kill-broker', { broker }, NO_ABORT)
+          await simulation.clock.sleep(30_000)
+          const { result } = await run(simulation, { gone: [9] })
+          expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+          expect(simulation.world.partitions().some(({ replicas }) => replicas.includes(9))).toBe(false)
+        }
+      },
+    )
 
-    it('moves the partitions that have other replicas off that broker, and then stops and names a topic whose only replica was there', async () => {
-      const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-      const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
-      await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
-      await simulation.clock.sleep(30_000)
-      const { result, steps } = await run(simulation, { gone: [4] })
-      expect(result).toMatchObject({
-        exit: 'stopped',
-        why: expect.stringContaining('once-0'),
-        hint: expect.stringContaining('delete the topic'),
-      })
-      expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
-      expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
-      await simulation.write.restore.deleteTopics(['once'], NO_ABORT)
-      const resumed = await executeRun(
-        composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps,
-        result.run,
-      )
-      expect(resumed, resumed.why).toMatchObject({
-        exit: 'breached',
-        rpoRecords: null,
-        why: expect.stringContaining('once-0'),
-      })
-    })
+    it.runIf(isSampled(mode === 'zookeeper'))(
+      'moves the partitions that have other replicas off that broker, and then stops and names a topic whose only replica was there',
+      async () => {
+        const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+        const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
+        await simulation.faults.inject('wipe-broker', { broker: 4 }, NO_ABORT)
+        await simulation.clock.sleep(30_000)
+        const { result, steps } = await run(simulation, { gone: [4] })
+        expect(result).toMatchObject({
+          exit: 'stopped',
+          why: expect.stringContaining('once-0'),
+          hint: expect.stringContaining('delete the topic'),
+        })
+        expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
+        expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
+        await simulation.write.restore.deleteTopics(['once'], NO_ABORT)
+        const resumed = await executeRun(
+          composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps,
+          result.run,
+        )
+        expect(resumed, resumed.why).toMatchObject({
+          exit: 'breached',
+          rpoRecords: null,
+          why: expect.stringContaining('once-0'),
+        })
+      },
+    )
 
     it('elects the preferred leaders of the other partitions before it stops because of a partition whose only replica is lost', async () => {
       const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }

@@ -1,10 +1,12 @@
 // The multi-broker list in the simulated world: majorities lost in every way, both kinds of cluster.
+
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover, createGrantApprover } from '../../../src/engine/approval.ts'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { mapKnown } from '../../../src/model/known.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled, sampleOrAll } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
 import type { MisbehaviourOptions } from '../misbehaviour.ts'
@@ -15,29 +17,33 @@ const PAIRS = { name: 'pairs', partitions: 3, replicationFactor: 2, configs: { '
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }
 const MODES = ['zookeeper', 'kraft'] as const
 
+// CI plays a test in one mode if the mode does not decide its result, or if every-scenario.test.ts has it in both.
 describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) => {
-  it('diagnoses and recovers two killed brokers under load, without losing an acknowledged record', async () => {
-    const simulation = openSimulation({ mode })
-    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    const report = await runDrill({
-      deps,
-      faults: simulation.faults,
-      fault: 'kill-two',
-      kafka: mode,
-      onPhase: () => {},
-      before: [],
-    })
-    expect(report.problems).toEqual([])
-    expect(report).toMatchObject({
-      outcome: 'recovered',
-      ledger: { lost: 0 },
-      diagnosis: { expected: 'multi-broker', got: 'multi-broker' },
-    })
-    expect(listViolations(simulation)).toEqual([])
-    expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'stop')).toEqual([])
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'diagnoses and recovers two killed brokers under load, without losing an acknowledged record',
+    async () => {
+      const simulation = openSimulation({ mode })
+      const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
+      const report = await runDrill({
+        deps,
+        faults: simulation.faults,
+        fault: 'kill-two',
+        kafka: mode,
+        onPhase: () => {},
+        before: [],
+      })
+      expect(report.problems).toEqual([])
+      expect(report).toMatchObject({
+        outcome: 'recovered',
+        ledger: { lost: 0 },
+        diagnosis: { expected: 'multi-broker', got: 'multi-broker' },
+      })
+      expect(listViolations(simulation)).toEqual([])
+      expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'stop')).toEqual([])
+    },
+  )
 
-  it.each(['kill-two', 'isr-apart'] as const)(
+  it.each((['kill-two', 'isr-apart'] as const).filter((_, at) => isSampled(MODES[at] === mode)))(
     'ends with advice for a broker that keeps crashing after the fault %s',
     async (fault) => {
       const simulation = openSimulation({ mode, topics: fault === 'kill-two' ? [ORDERS] : [ORDERS, PAIRS] })
@@ -71,23 +77,26 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     expect(simulation.world.effects.slice(before).filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
-  it('runs unattended with the required --allow flags, and changes nothing without them', async () => {
-    const simulation = openSimulation({ mode })
-    await simulation.faults.inject('kill-two', {}, NO_ABORT)
-    const none = await executeRun(
-      composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') }).deps,
-    )
-    expect(none).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow') })
-    expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(
-      await executeRun(
-        composeRun(simulation, {
-          scenario: multiBrokerRunbook,
-          approver: makeGrantApprover('simulated', 'restart', 'change'),
-        }).deps,
-      ),
-    ).toMatchObject({ outcome: 'recovered' })
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'runs unattended with the required --allow flags, and changes nothing without them',
+    async () => {
+      const simulation = openSimulation({ mode })
+      await simulation.faults.inject('kill-two', {}, NO_ABORT)
+      const none = await executeRun(
+        composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') }).deps,
+      )
+      expect(none).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow') })
+      expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
+      expect(
+        await executeRun(
+          composeRun(simulation, {
+            scenario: multiBrokerRunbook,
+            approver: makeGrantApprover('simulated', 'restart', 'change'),
+          }).deps,
+        ),
+      ).toMatchObject({ outcome: 'recovered' })
+    },
+  )
 
   const detail = (events: ReturnType<typeof composeRun>['events'], step: string) =>
     events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : []))[0] ?? ''
@@ -156,7 +165,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === replicas.length)).toBe(true)
   })
 
-  it.each([1, 2, 3])(
+  it.each(sampleOrAll([mode === 'kraft' ? 2 : 1], [1, 2, 3]))(
     'loses no acknowledged record in a drill that wipes the last in-sync broker, with seed %i',
     async (seed) => {
       const simulation = openSimulation({ mode, seed })
@@ -228,32 +237,38 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     ).toEqual(['pairs-2'])
   })
 
-  it('moves the replicas of a broker that is named with --gone, and removes the throttle', async () => {
-    const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, partitions: 10 }] })
-    await simulation.faults.inject('kill-two', {}, NO_ABORT)
-    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, gone: [5] })
-    const result = await executeRun(deps)
-    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === 3 && !replicas.includes(5))).toBe(
-      true,
-    )
-    expect(detail(events, 'plan-moves')).toContain('→')
-    expect(detail(events, 'lift-throttle')).toContain("kdr's throttles are removed")
-    expect(listViolations(simulation)).toEqual([])
-  })
+  it.runIf(isSampled(mode === 'zookeeper'))(
+    'moves the replicas of a broker that is named with --gone, and removes the throttle',
+    async () => {
+      const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, partitions: 10 }] })
+      await simulation.faults.inject('kill-two', {}, NO_ABORT)
+      const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, gone: [5] })
+      const result = await executeRun(deps)
+      expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+      expect(
+        simulation.world.partitions().every(({ isr, replicas }) => isr.length === 3 && !replicas.includes(5)),
+      ).toBe(true)
+      expect(detail(events, 'plan-moves')).toContain('→')
+      expect(detail(events, 'lift-throttle')).toContain("kdr's throttles are removed")
+      expect(listViolations(simulation)).toEqual([])
+    },
+  )
 
-  it('does not wait for replicas on a failed log directory of a running broker, and names that broker', async () => {
-    const simulation = openSimulation({ mode, topics: [ORDERS], faults: { failedDir: { broker: 3 } } })
-    await simulation.faults.inject('kill-two', { broker: 2 }, NO_ABORT)
-    const start = simulation.clock.monotonic()
-    const result = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
-    expect(result).toMatchObject({
-      outcome: 'failed',
-      why: expect.stringMatching(/broker 3 lost its log directory .* \(KAFKA_STORAGE_ERROR\): repair/),
-    })
-    expect(simulation.clock.monotonic() - start).toBeLessThan(5 * 60_000)
-    expect(simulation.world.partitions().every(({ isr }) => isr.includes(1) && isr.includes(2))).toBe(true)
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'does not wait for replicas on a failed log directory of a running broker, and names that broker',
+    async () => {
+      const simulation = openSimulation({ mode, topics: [ORDERS], faults: { failedDir: { broker: 3 } } })
+      await simulation.faults.inject('kill-two', { broker: 2 }, NO_ABORT)
+      const start = simulation.clock.monotonic()
+      const result = await executeRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
+      expect(result).toMatchObject({
+        outcome: 'failed',
+        why: expect.stringMatching(/broker 3 lost its log directory .* \(KAFKA_STORAGE_ERROR\): repair/),
+      })
+      expect(simulation.clock.monotonic() - start).toBeLessThan(5 * 60_000)
+      expect(simulation.world.partitions().every(({ isr }) => isr.includes(1) && isr.includes(2))).toBe(true)
+    },
+  )
 
   it('switches unclean election off before it starts a broker', async () => {
     const simulation = openSimulation({
@@ -300,7 +315,7 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
-  it('reports a hanging transaction', async () => {
+  it.runIf(isSampled(mode === 'zookeeper'))('reports a hanging transaction', async () => {
     const simulation = openSimulation({ mode, faults: { hangingTransaction: { topic: 'orders', partition: 3 } } })
     await simulation.faults.inject('kill-two', {}, NO_ABORT)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })

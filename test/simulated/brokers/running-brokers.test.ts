@@ -1,4 +1,5 @@
 // Brokers that run and do not do their work, brokers without an id, and failures in the middle of a run.
+
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { expireSimSession, renewSimSession } from '../../../src/adapters/simulated/lifecycle.ts'
@@ -15,6 +16,7 @@ import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { withFacts } from '../../helpers/facts.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { diagnoseNow, runCommand } from '../follow-next.ts'
@@ -43,6 +45,7 @@ const atStep = (step: string, act: () => void) => (event: RunEvent) => {
   if (event.type === 'step.started' && event.step === step) act()
 }
 
+// CI plays the longer of these tests in one mode each, unless they test a guard.
 describe.each(['zookeeper', 'kraft'] as const)(
   'the recovery of brokers that run but do not serve clients, with %s',
   (mode) => {
@@ -57,17 +60,20 @@ describe.each(['zookeeper', 'kraft'] as const)(
       await expectRecovery(simulation, 'recover single-broker --broker 1')
     })
 
-    it('restarts several brokers that refuse connections one at a time, after it has started a dead one', async () => {
-      const simulation = openSimulation({ mode })
-      await inject(simulation, 'wipe-broker', 3)
-      await inject(simulation, 'expire-certificate', 1)
-      await simulation.clock.sleep(seconds(15))
-      await expectRecovery(simulation, 'recover multi-broker')
-      await inject(simulation, 'exhaust-files', 2)
-      await inject(simulation, 'expire-certificate', 3)
-      await expectRecovery(simulation, 'recover multi-broker')
-      expect(listStops(simulation)).toEqual(['kafka1', 'kafka2', 'kafka3'])
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'restarts several brokers that refuse connections one at a time, after it has started a dead one',
+      async () => {
+        const simulation = openSimulation({ mode })
+        await inject(simulation, 'wipe-broker', 3)
+        await inject(simulation, 'expire-certificate', 1)
+        await simulation.clock.sleep(seconds(15))
+        await expectRecovery(simulation, 'recover multi-broker')
+        await inject(simulation, 'exhaust-files', 2)
+        await inject(simulation, 'expire-certificate', 3)
+        await expectRecovery(simulation, 'recover multi-broker')
+        expect(listStops(simulation)).toEqual(['kafka1', 'kafka2', 'kafka3'])
+      },
+    )
 
     it('stops a broker that refuses connections only with --force if that would take a partition below min ISR', async () => {
       const topics = [{ name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '3' } }]
@@ -106,7 +112,7 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(getBrokerStatus(now, 3).status).toBe('unknown')
     })
 
-    it('goes on when another broker pauses for a moment', async () => {
+    it.runIf(isSampled(mode === 'zookeeper'))('goes on when another broker pauses for a moment', async () => {
       const simulation = openSimulation({ mode, faults: { slowCatchUp: { by: minutes(2), probability: 1 } } })
       const node = getSimNode(simulation.state, 'kafka2')
       await inject(simulation, 'kill-broker', 3)
@@ -180,22 +186,28 @@ describe.each(['zookeeper', 'kraft'] as const)(
         return simulation
       }
 
-      it('recovers both brokers, and does not interrupt the slow start', async () => {
-        const simulation = await failTwice()
-        await expectRecovery(simulation, 'recover multi-broker')
-        expect(listStops(simulation)).toEqual([])
-      })
+      it.runIf(isSampled(mode === 'zookeeper'))(
+        'recovers both brokers, and does not interrupt the slow start',
+        async () => {
+          const simulation = await failTwice()
+          await expectRecovery(simulation, 'recover multi-broker')
+          expect(listStops(simulation)).toEqual([])
+        },
+      )
 
-      it('advises recovering only the second broker if the first one has rejoined since', async () => {
-        const simulation = await failTwice()
-        await simulation.clock.sleep(minutes(4))
-        expect(await run(simulation, 'recover multi-broker')).toMatchObject({
-          outcome: 'refused',
-          why: 'only broker 2 is down, and every partition has a leader',
-          hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
-        })
-        await expectRecovery(simulation, 'recover single-broker --broker 2')
-      })
+      it.runIf(isSampled(mode === 'kraft'))(
+        'advises recovering only the second broker if the first one has rejoined since',
+        async () => {
+          const simulation = await failTwice()
+          await simulation.clock.sleep(minutes(4))
+          expect(await run(simulation, 'recover multi-broker')).toMatchObject({
+            outcome: 'refused',
+            why: 'only broker 2 is down, and every partition has a leader',
+            hint: 'kdr recover single-broker --broker 2 --if-needed --cluster simulated',
+          })
+          await expectRecovery(simulation, 'recover single-broker --broker 2')
+        },
+      )
     })
   },
 )

@@ -1,4 +1,5 @@
 // A broker that keeps its registration but does not answer: it hangs on a stalled disk, or only kdr cannot reach it.
+
 import { inspect } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import { appendToLeader, reassignSimPartition } from '../../../src/adapters/simulated/controller.ts'
@@ -14,6 +15,7 @@ import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import { identifyDeadBrokers } from '../../../src/steps/quorum/brokers.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { getDisasters } from '../disasters.ts'
 import { diagnoseNow, runCommand } from '../follow-next.ts'
@@ -62,30 +64,37 @@ const CLUSTERS: Readonly<Record<string, Partial<SimulationOptions>>> = {
   'restarting pods': { mode: 'kraft', restartPolicy: 'always' },
 }
 
-describe.each(Object.entries(CLUSTERS))('a broker with a stalled disk, with %s', (_, options) => {
-  it('is found by the other brokers, and restarted by plain kdr recover', async () => {
-    const simulation = await stall(openSimulation(options), 'kafka2')
-    const view = await readDiagnosisView(simulation)
-    expect(view.next.join(' ')).toBe('recover single-broker --broker 2 --if-needed --cluster simulated')
-    expect((await formatScreen(view)).join(' ')).toMatch(/hangs.* no leader that clients reach/)
+// CI plays the restart in both modes, and the failed start on the other two clusters.
+describe.each(Object.entries(CLUSTERS))('a broker with a stalled disk, with %s', (cluster, options) => {
+  it.runIf(isSampled(['ZooKeeper', 'KRaft'].includes(cluster)))(
+    'is found by the other brokers, and restarted by plain kdr recover',
+    async () => {
+      const simulation = await stall(openSimulation(options), 'kafka2')
+      const view = await readDiagnosisView(simulation)
+      expect(view.next.join(' ')).toBe('recover single-broker --broker 2 --if-needed --cluster simulated')
+      expect((await formatScreen(view)).join(' ')).toMatch(/hangs.* no leader that clients reach/)
 
-    const { end } = await recoverAlone(simulation, { events: healAtStop(simulation, 'kafka2') })
-    expect(end).toBe('healthy')
-    await expectHealed(simulation, ['kafka2'])
-  })
+      const { end } = await recoverAlone(simulation, { events: healAtStop(simulation, 'kafka2') })
+      expect(end).toBe('healthy')
+      await expectHealed(simulation, ['kafka2'])
+    },
+  )
 
-  it('ends the run promptly if it cannot start, with the state of the clients and the repair', async () => {
-    const simulation = await stall(openSimulation(options), 'kafka2')
-    const began = simulation.clock.monotonic()
-    const { exit, why, hint, run: id } = await run(simulation, 'recover single-broker')
-    expect(simulation.clock.monotonic() - began).toBeLessThan(minutes(6))
-    expect([exit, why]).toEqual(['failed', expect.stringMatching(/no progress for 2 min\. Clients can work/)])
-    expect(hint).toContain('repair the disk of broker 2')
+  it.runIf(isSampled(['combined nodes', 'restarting pods'].includes(cluster)))(
+    'ends the run promptly if it cannot start, with the state of the clients and the repair',
+    async () => {
+      const simulation = await stall(openSimulation(options), 'kafka2')
+      const began = simulation.clock.monotonic()
+      const { exit, why, hint, run: id } = await run(simulation, 'recover single-broker')
+      expect(simulation.clock.monotonic() - began).toBeLessThan(minutes(6))
+      expect([exit, why]).toEqual(['failed', expect.stringMatching(/no progress for 2 min\. Clients can work/)])
+      expect(hint).toContain('repair the disk of broker 2')
 
-    getDisasters(simulation).stallDisk('kafka2', false)
-    expect((await run(simulation, `runs resume ${id}`)).outcome).toBe('recovered')
-    await expectHealed(simulation, ['kafka2'])
-  })
+      getDisasters(simulation).stallDisk('kafka2', false)
+      expect((await run(simulation, `runs resume ${id}`)).outcome).toBe('recovered')
+      await expectHealed(simulation, ['kafka2'])
+    },
+  )
 })
 
 describe('the stop of a hung broker', () => {

@@ -17,7 +17,7 @@ import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
-import { describeKills } from '../kill-and-resume.ts'
+import { describeKillsAtChanges } from '../kill-and-resume.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
 const scenario = await loadRunbook(diskFullScenario)
@@ -298,7 +298,7 @@ const withoutSecond = async (): Promise<Simulation> => {
   return simulation
 }
 
-describeKills([
+describeKillsAtChanges([
   ...[{}, { set: true }, { brokers: 5, mode: 'kraft' as const }].map((options) => ({
     name: `disk-full on ${JSON.stringify(options)}`,
     broken: () => full(options),

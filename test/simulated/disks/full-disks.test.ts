@@ -1,14 +1,16 @@
 // Several disks are full at once: one `kdr recover` heals the cluster, or says once what a person has to do.
+
 import { describe, expect, it } from 'vitest'
 import type { DiskFillOptions } from '../../../src/adapters/simulated/disks.ts'
 import { formatRunEnding } from '../../../src/cli/output/run-messages.ts'
 import { findRunEnd } from '../../../src/scenarios/shared/recovery-loop.ts'
 import { GIB, minutes, seconds } from '../../../src/units.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { getDisasters } from '../disasters.ts'
 import { listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
-import { describeKills } from '../kill-and-resume.ts'
+import { describeKillsAtChanges } from '../kill-and-resume.ts'
 import { recoverAlone } from '../recover-alone.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
@@ -46,8 +48,15 @@ const recover = async (simulation: Simulation, given: Parameters<typeof recoverA
 
 const count = (text: string, part: string): number => text.split(part).length - 1
 
-describe.each(SETUPS)('the recovery from several full disks, with %s', (_, options) => {
-  it.each([2, 3])(
+// CI plays each test on processes and in pods. Three full disks are the hardest case, and so get each kind of quorum.
+describe.each(SETUPS)('the recovery from several full disks, with %s', (setup, options) => {
+  const isSampledOn = (...setups: readonly string[]) => isSampled(setups.includes(setup))
+  const sampledCounts = {
+    2: isSampledOn('combined nodes', 'ZooKeeper in pods'),
+    3: isSampledOn('ZooKeeper', 'separate controllers', 'combined nodes in pods'),
+  }
+
+  it.each(([2, 3] as const).filter((disks) => sampledCounts[disks]))(
     'recovers %i full disks in one run, and makes room on all of them before the first start',
     async (disks) => {
       const simulation = await fillDisks(options, Array(disks).fill({}))
@@ -59,32 +68,38 @@ describe.each(SETUPS)('the recovery from several full disks, with %s', (_, optio
     },
   )
 
-  it('says once which disks are full and what to do, if it cannot make room', async () => {
-    const simulation = await fillDisks(options, [NO_ROOM, NO_ROOM, NO_ROOM])
-    const ids = listBrokers(simulation).map(({ id }) => id)
-    // The disk of a pod that crashes cannot be read.
-    const topics = options.set ? 'kdr could not read which topics' : 'largest topics in all: orders (18 GiB)'
-    const facts = [
-      `the disks of brokers ${ids.join(', ')} are full`,
-      topics,
-      'delete segments by hand',
-      'delete topics',
-    ]
+  it.runIf(isSampledOn('combined nodes', 'separate controllers in pods'))(
+    'says once which disks are full and what to do, if it cannot make room',
+    async () => {
+      const simulation = await fillDisks(options, [NO_ROOM, NO_ROOM, NO_ROOM])
+      const ids = listBrokers(simulation).map(({ id }) => id)
+      // The disk of a pod that crashes cannot be read.
+      const topics = options.set ? 'kdr could not read which topics' : 'largest topics in all: orders (18 GiB)'
+      const facts = [
+        `the disks of brokers ${ids.join(', ')} are full`,
+        topics,
+        'delete segments by hand',
+        'delete topics',
+      ]
 
-    const screen = (await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')
-    const { end, text } = await recover(simulation)
-    expect(end).toBe('no-progress')
-    for (const said of [screen, text]) for (const fact of facts) expect(count(said, fact), `${fact}: ${said}`).toBe(1)
-    expect(listEffects(simulation)).not.toContain('start')
-  })
+      const screen = (await formatScreen(await readDiagnosisView(simulation))).join(' ').replace(/ +/g, ' ')
+      const { end, text } = await recover(simulation)
+      expect(end).toBe('no-progress')
+      for (const said of [screen, text]) for (const fact of facts) expect(count(said, fact), `${fact}: ${said}`).toBe(1)
+      expect(listEffects(simulation)).not.toContain('start')
+    },
+  )
 
-  it('starts the brokers whose disks now have free space although another disk stays full', async () => {
-    const simulation = await fillDisks(options, [{}, {}, NO_ROOM])
-    const { text } = await recover(simulation)
-    expect(simulation.world.registered(), text).toHaveLength(2)
-    expect(count(text, 'Never delete segments by hand'), text).toBe(1)
-    expect(listViolations(simulation)).toEqual([])
-  })
+  it.runIf(isSampledOn('separate controllers', 'ZooKeeper in pods'))(
+    'starts the brokers whose disks now have free space although another disk stays full',
+    async () => {
+      const simulation = await fillDisks(options, [{}, {}, NO_ROOM])
+      const { text } = await recover(simulation)
+      expect(simulation.world.registered(), text).toHaveLength(2)
+      expect(count(text, 'Never delete segments by hand'), text).toBe(1)
+      expect(listViolations(simulation)).toEqual([])
+    },
+  )
 })
 
 it.each(['zookeeper', 'kraft'] as const)('recovers full disks together with a lost quorum (%s)', async (mode) => {
@@ -226,6 +241,6 @@ it('kdr makes no room on the full disks of combined nodes without a quorum if th
   expect(text).toContain('set unclean.leader.election.enable=false in the configuration of')
 })
 
-describeKills([
+describeKillsAtChanges([
   { name: 'two full disks', broken: () => fillDisks({}, [{}, {}]), given: { scenario: multiBrokerRunbook } },
 ])

@@ -1,4 +1,5 @@
 // The disks that are left are older than the backup, as a snapshot is: no recovery may say that nothing was lost.
+
 import { describe, expect, it } from 'vitest'
 import {
   findNewestBackedUpLogs,
@@ -19,6 +20,7 @@ import { takeSavedSurvey } from '../../../src/survey/saved-survey.ts'
 import { hours, seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { type CompleteLossSetup, composeRebuild } from '../complete-loss-setup.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun } from '../harness.ts'
@@ -148,36 +150,51 @@ describe('a complete-loss recovery on disks that are older than the backup', () 
   })
 })
 
+// The comparison with the backup is the same in both modes, so CI plays each test in one.
 describe.each(['zookeeper', 'kraft'] as const)('a recovery from the existing disks of a %s cluster', (mode) => {
-  it('is advised instead of a restore if disks that are older than the backup also have records that the backup lacks', async () => {
-    const setup = await openBackedUp({ mode })
-    await produceSampleRecords(setup.simulation, 'people', 0, 30, 1, 1)
-    rollBack(await stop(setup))
-    const why = expect.stringMatching(`lack 60 records of orders.* kdr backup restore ${setup.name} all --topic orders`)
-    expect(await executeRun(composeRebuild(setup, COMPARING).deps)).toMatchObject({
-      exit: 'refused',
-      why,
-      hint: spellCommands(formatQuorumCommand(mode)),
-    })
-    expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'breached', rpoRecords: null, why })
-  })
+  it.runIf(isSampled(mode === 'zookeeper'))(
+    'is advised instead of a restore if disks that are older than the backup also have records that the backup lacks',
+    async () => {
+      const setup = await openBackedUp({ mode })
+      await produceSampleRecords(setup.simulation, 'people', 0, 30, 1, 1)
+      rollBack(await stop(setup))
+      const why = expect.stringMatching(
+        `lack 60 records of orders.* kdr backup restore ${setup.name} all --topic orders`,
+      )
+      expect(await executeRun(composeRebuild(setup, COMPARING).deps)).toMatchObject({
+        exit: 'refused',
+        why,
+        hint: spellCommands(formatQuorumCommand(mode)),
+      })
+      expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'breached', rpoRecords: null, why })
+    },
+  )
 
-  it('suggests a restore before it starts brokers on disks that are older than the backup', async () => {
-    const { shown, exit } = await recoverFromDisks(rollBack(await stop(await openBackedUp({ mode }))))
-    expect(shown.split('step.intent')[0]).toMatch(/OLD DISKS: [^"]* kdr recover complete-loss/)
-    expect(exit).toBe('breached')
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'suggests a restore before it starts brokers on disks that are older than the backup',
+    async () => {
+      const { shown, exit } = await recoverFromDisks(rollBack(await stop(await openBackedUp({ mode }))))
+      expect(shown.split('step.intent')[0]).toMatch(/OLD DISKS: [^"]* kdr recover complete-loss/)
+      expect(exit).toBe('breached')
+    },
+  )
 
-  it("detects that the brokers' disks were rolled back to a snapshot even if the quorum kept running meanwhile", async () => {
-    const setup = rollBack(await stop(await openBackedUp({ mode }), ['kafka1', 'kafka2', 'kafka3']))
-    expect((await recoverFromDisks(setup, multiBrokerScenario)).why).toContain('lack 60 records of orders')
-  })
+  it.runIf(isSampled(mode === 'zookeeper'))(
+    "detects that the brokers' disks were rolled back to a snapshot even if the quorum kept running meanwhile",
+    async () => {
+      const setup = rollBack(await stop(await openBackedUp({ mode }), ['kafka1', 'kafka2', 'kafka3']))
+      expect((await recoverFromDisks(setup, multiBrokerScenario)).why).toContain('lack 60 records of orders')
+    },
+  )
 
-  it('reports no loss if the disks are up to date, and a complete-loss recovery refuses to replace such disks', async () => {
-    const setup = await stop(await openBackedUp({ mode }))
-    expect((await executeRun(composeRebuild(setup, COMPARING).deps)).exit).toBe('refused')
-    expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'ok', rpoRecords: 0, verdict: { coverage: [] } })
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'reports no loss if the disks are up to date, and a complete-loss recovery refuses to replace such disks',
+    async () => {
+      const setup = await stop(await openBackedUp({ mode }))
+      expect((await executeRun(composeRebuild(setup, COMPARING).deps)).exit).toBe('refused')
+      expect(await recoverFromDisks(setup)).toMatchObject({ exit: 'ok', rpoRecords: 0, verdict: { coverage: [] } })
+    },
+  )
 })
 
 it('does not mistake one lagging replica for disks that are older than the backup', async () => {

@@ -1,4 +1,5 @@
 // Replicas whose oldest segments were removed by hand: kdr lets none of them lead while a disk has those records.
+
 import { describe, expect, it } from 'vitest'
 import { getSimNode } from '../../../src/adapters/simulated/cluster.ts'
 import { appendToLeader, createSimTopic, electSimLeader } from '../../../src/adapters/simulated/controller.ts'
@@ -11,6 +12,7 @@ import { executeRun } from '../../../src/engine/runner.ts'
 import { NO_TRIMMED_LEADER } from '../../../src/judgement/diagnosis/warnings.ts'
 import { GIB, hours, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled, sampleOrAll } from '../../helpers/repetitions.ts'
 import { formatScreen, readDiagnosisView } from '../diagnose-screen.ts'
 import { getDisasters } from '../disasters.ts'
 import { checkHealthClaims } from '../false-claims.ts'
@@ -92,8 +94,9 @@ const expectWhole = async (cluster: Cluster): Promise<void> => {
   expect([...cluster.readStarts(0), ...cluster.readStarts(1)]).toEqual([0, 0, 0, 0, 0, 0])
 }
 
+// CI plays a test in both modes only if the quorum or the last known ISR decides its result.
 describe.each(MODES)('a stopped broker without its oldest segments, with %s', (mode) => {
-  it.each([REMOVED, RECORDS])(
+  it.each(sampleOrAll([mode === 'kraft' ? REMOVED : RECORDS], [REMOVED, RECORDS]))(
     'fetches only that partition again if %i records are gone, and then leads',
     async (until) => {
       const cluster = openCluster({ mode })
@@ -108,15 +111,18 @@ describe.each(MODES)('a stopped broker without its oldest segments, with %s', (m
     },
   )
 
-  it('is not started if its disk has no room for both copies, and kdr names the space', async () => {
-    const cluster = openCluster({ mode })
-    fillSimDisk(cluster.state, getSimNode(cluster.state, 'kafka2'), { leftovers: 0, left: 1.5 * GIB })
-    await cluster.kill(2)
-    cluster.trim(2)
-    await cluster.restart(2)
-    expect(cluster.findEnd()?.why).toMatch(/the new copies need 1(\.\d)? Gi?B in \S+, which has 1\.\d Gi?B free/)
-    expect([...cluster.listChanged('move-aside'), ...cluster.listChanged('start')]).toEqual([])
-  })
+  it.runIf(isSampled(mode === 'zookeeper'))(
+    'is not started if its disk has no room for both copies, and kdr names the space',
+    async () => {
+      const cluster = openCluster({ mode })
+      fillSimDisk(cluster.state, getSimNode(cluster.state, 'kafka2'), { leftovers: 0, left: 1.5 * GIB })
+      await cluster.kill(2)
+      cluster.trim(2)
+      await cluster.restart(2)
+      expect(cluster.findEnd()?.why).toMatch(/the new copies need 1(\.\d)? Gi?B in \S+, which has 1\.\d Gi?B free/)
+      expect([...cluster.listChanged('move-aside'), ...cluster.listChanged('start')]).toEqual([])
+    },
+  )
 
   it.each([
     ['with the other brokers', () => ['kafka1', 'kafka3', 'kafka2']],
@@ -130,17 +136,20 @@ describe.each(MODES)('a stopped broker without its oldest segments, with %s', (m
     expect(cluster.listChanged('start').filter((name) => name.startsWith('kafka'))[0]).not.toBe('kafka2')
   })
 
-  it('gets a copy if each broker lacks old records of another partition', async () => {
-    const cluster = openCluster({ mode }, {}, [
-      [2, 3, 1],
-      [1, 2, 3],
-      [3, 1, 2],
-    ])
-    await cluster.kill(1, 2, 3)
-    for (const index of [0, 1, 2]) cluster.trim(index + 1, REMOVED, index)
-    await expectWhole(cluster)
-    expect(cluster.readStarts(2)).toEqual([0, 0, 0])
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'gets a copy if each broker lacks old records of another partition',
+    async () => {
+      const cluster = openCluster({ mode }, {}, [
+        [2, 3, 1],
+        [1, 2, 3],
+        [3, 1, 2],
+      ])
+      await cluster.kill(1, 2, 3)
+      for (const index of [0, 1, 2]) cluster.trim(index + 1, REMOVED, index)
+      await expectWhole(cluster)
+      expect(cluster.readStarts(2)).toEqual([0, 0, 0])
+    },
+  )
 
   it('does not lead as the last replica in sync if a stale one has the same records', async () => {
     const cluster = openCluster({ mode })
@@ -151,54 +160,66 @@ describe.each(MODES)('a stopped broker without its oldest segments, with %s', (m
     await expectWhole(cluster)
   })
 
-  it('asks, and counts the loss, if no replica has both the oldest and the newest records', async () => {
-    const cluster = openCluster({ mode })
-    await cluster.kill(1, 3)
-    cluster.write(5)
-    await cluster.kill(2)
-    cluster.trim(2)
-    expect((await cluster.recover()).end).toBe('run-stopped')
-    expect(cluster.readStarts()).toEqual([0, REMOVED, 0])
-    expect(cluster.findEnd()?.why).toContain('--accept-loss pay:0')
+  it.runIf(isSampled(mode === 'zookeeper'))(
+    'asks, and counts the loss, if no replica has both the oldest and the newest records',
+    async () => {
+      const cluster = openCluster({ mode })
+      await cluster.kill(1, 3)
+      cluster.write(5)
+      await cluster.kill(2)
+      cluster.trim(2)
+      expect((await cluster.recover()).end).toBe('run-stopped')
+      expect(cluster.readStarts()).toEqual([0, REMOVED, 0])
+      expect(cluster.findEnd()?.why).toContain('--accept-loss pay:0')
 
-    const loss = { records: REMOVED, partitions: { 'pay-0': REMOVED } }
-    expect(await cluster.recover('pay-0')).toMatchObject({ end: 'healthy', exit: 'breached', loss })
-    expect(cluster.state.getLog(1, cluster.getPartition(0)).end).toBe(RECORDS + 5)
-    expect(cluster.readJournal()).toContain(
-      'pay-0: the oldest 90 records were removed from the replica with the newest',
-    )
-  })
+      const loss = { records: REMOVED, partitions: { 'pay-0': REMOVED } }
+      expect(await cluster.recover('pay-0')).toMatchObject({ end: 'healthy', exit: 'breached', loss })
+      expect(cluster.state.getLog(1, cluster.getPartition(0)).end).toBe(RECORDS + 5)
+      expect(cluster.readJournal()).toContain(
+        'pay-0: the oldest 90 records were removed from the replica with the newest',
+      )
+    },
+  )
 
-  it('is not chosen for an unclean election beside an equally long replica that is whole', async () => {
-    const cluster = openCluster({ mode }, {}, [[1, 2, 3]])
-    await cluster.kill(1, 2)
-    await cluster.kill(3)
-    cluster.trim(1)
-    for (const broker of [1, 2]) await cluster.start(broker)
-    await cluster.simulation.faults.inject('wipe-broker', { broker: 3 }, NO_ABORT)
-    const partitions = [...cluster.state.partitions()].map(({ topic, index }) => `${topic.name}-${index}`)
-    expect((await cluster.recover(...partitions)).end).toBe('healthy')
-    expect(cluster.readStarts()).toEqual([0, 0, 0])
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'is not chosen for an unclean election beside an equally long replica that is whole',
+    async () => {
+      const cluster = openCluster({ mode }, {}, [[1, 2, 3]])
+      await cluster.kill(1, 2)
+      await cluster.kill(3)
+      cluster.trim(1)
+      for (const broker of [1, 2]) await cluster.start(broker)
+      await cluster.simulation.faults.inject('wipe-broker', { broker: 3 }, NO_ABORT)
+      const partitions = [...cluster.state.partitions()].map(({ topic, index }) => `${topic.name}-${index}`)
+      expect((await cluster.recover(...partitions)).end).toBe('healthy')
+      expect(cluster.readStarts()).toEqual([0, 0, 0])
+    },
+  )
 
-  it('counts the loss of the only replica once, and not again at its next failure', async () => {
-    const cluster = openCluster({ mode }, {}, [[2]])
-    await cluster.kill(2)
-    cluster.trim(2)
-    expect((await cluster.recover()).end).toBe('run-stopped')
-    expect(await cluster.recover('pay-0')).toMatchObject({ end: 'healthy', loss: { records: REMOVED } })
-    await cluster.kill(2)
-    expect(await cluster.recover()).toMatchObject({ exit: 'ok', loss: { kind: 'none' } })
-  })
+  it.runIf(isSampled(mode === 'kraft'))(
+    'counts the loss of the only replica once, and not again at its next failure',
+    async () => {
+      const cluster = openCluster({ mode }, {}, [[2]])
+      await cluster.kill(2)
+      cluster.trim(2)
+      expect((await cluster.recover()).end).toBe('run-stopped')
+      expect(await cluster.recover('pay-0')).toMatchObject({ end: 'healthy', loss: { records: REMOVED } })
+      await cluster.kill(2)
+      expect(await cluster.recover()).toMatchObject({ exit: 'ok', loss: { kind: 'none' } })
+    },
+  )
 })
 
 describe('other platforms', () => {
-  it.each([[[2]], [[2, 3]], [[1, 2, 3]]])('repairs a combined node after the death of %j', async (brokers) => {
-    const cluster = openCluster({ mode: 'kraft', combined: 3 })
-    await cluster.kill(...brokers)
-    cluster.trim(2)
-    await expectWhole(cluster)
-  })
+  it.each(sampleOrAll([[[2]], [[1, 2, 3]]], [[[2]], [[2, 3]], [[1, 2, 3]]]))(
+    'repairs a combined node after the death of %j',
+    async (brokers) => {
+      const cluster = openCluster({ mode: 'kraft', combined: 3 })
+      await cluster.kill(...brokers)
+      cluster.trim(2)
+      await expectWhole(cluster)
+    },
+  )
 
   it.each([0, 2])('repairs a pod whose StatefulSet was scaled down to %i', async (replicas) => {
     const cluster = openCluster({ mode: 'kraft', restartPolicy: 'always', set: true }, {}, [

@@ -1,4 +1,5 @@
 // The moves of a pair whose life goes on: topics come and go, one side is out of kdr's reach, it fails over again.
+
 import { expect, it } from 'vitest'
 import { deleteSimTopic } from '../../../src/adapters/simulated/controller.ts'
 import { startSimNode } from '../../../src/adapters/simulated/lifecycle.ts'
@@ -7,6 +8,7 @@ import type { RunEvent } from '../../../src/engine/events.ts'
 import { toAclKey } from '../../../src/model/contents.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { APP_ACL, SimPair, type SimPairOptions } from '../pair.ts'
 import { appendRecord, REPLAY_FILTER, readLog } from '../pair-mirror.ts'
 
@@ -45,7 +47,8 @@ it('fails back with topics that only one side has', async () => {
   expect(await pair.audit()).toMatchObject(WHOLE)
 })
 
-it('fails over and back twice', async () => {
+// CI plays only the next test, which also fails over a second time.
+it.runIf(isSampled(false))('fails over and back twice', async () => {
   const pair = await openPair()
   for (const _ of [1, 2]) await move(await failOverAndReturn(pair), 'failback')
   expect(await pair.audit()).toMatchObject(WHOLE)

@@ -1,4 +1,5 @@
 // A loss belongs to the incident: the run that finds it journals it, later runs carry it, and the next incident does not.
+
 import { describe, expect, it } from 'vitest'
 import { openStateFiles } from '../../../src/adapters/system/run-store.ts'
 import { readHealthyAt } from '../../../src/backup/runs/incident-ends.ts'
@@ -17,6 +18,7 @@ import { buildIncidentReport } from '../../../src/report/report.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { hours, seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook, quorumRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
 import { createTestFolder } from '../../helpers/temp-folder.ts'
 import { getDisasters } from '../disasters.ts'
@@ -73,6 +75,7 @@ const WITHOUT_BROKER_3: Approver = {
       : createDrillApprover(true).ask(gate, ...rest),
 }
 
+// The mode decides how a run finds a loss, but not how later runs remember it. So CI plays most tests in one mode.
 describe.each(['zookeeper', 'kraft'] as const)(
   'the data loss of an incident that takes several runs, with %s',
   (mode) => {
@@ -95,20 +98,23 @@ describe.each(['zookeeper', 'kraft'] as const)(
     }
     const loss = { kind: 'at-least', records: 4, partitions: { 'orders-0': 4 } }
 
-    it('misses an RPO that is a period, which a run without a loss meets', async () => {
-      const scenario = withObjectives(multiBrokerRunbook, resolveObjectives({ 'multi-broker': { rpo: '5 minutes' } }))
-      const { simulation } = await loseFourRecords()
-      const { exit, ending } = await recover(simulation, { scenario, approver: createDrillApprover(true) })
-      expect([exit, ending]).toEqual([
-        'breached',
-        expect.stringContaining('4 records; RPO 5 min: TARGET MISSED\nkdr does not know when'),
-      ])
-      await kill(simulation, 3, 2)
-      expect(await recover(simulation, { scenario })).toMatchObject({
-        ...NONE,
-        ending: expect.stringContaining('Loss: none; RPO 5 min: target met'),
-      })
-    })
+    it.runIf(isSampled(mode === 'zookeeper'))(
+      'misses an RPO that is a period, which a run without a loss meets',
+      async () => {
+        const scenario = withObjectives(multiBrokerRunbook, resolveObjectives({ 'multi-broker': { rpo: '5 minutes' } }))
+        const { simulation } = await loseFourRecords()
+        const { exit, ending } = await recover(simulation, { scenario, approver: createDrillApprover(true) })
+        expect([exit, ending]).toEqual([
+          'breached',
+          expect.stringContaining('4 records; RPO 5 min: TARGET MISSED\nkdr does not know when'),
+        ])
+        await kill(simulation, 3, 2)
+        expect(await recover(simulation, { scenario })).toMatchObject({
+          ...NONE,
+          ending: expect.stringContaining('Loss: none; RPO 5 min: target met'),
+        })
+      },
+    )
 
     it('is reported, and counted once, by every run of the incident, but not by the next incident', async () => {
       const { simulation, first } = await stopHalfWay()
@@ -130,62 +136,77 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(await recover(simulation)).toMatchObject(NONE)
     })
 
-    it('is reported as unknown if the journal of an earlier run is damaged', async () => {
-      const { simulation, first } = await stopHalfWay()
-      const find: typeof simulation.store.find = (run) => {
-        const folder = simulation.store.find(run)
-        const read = () => ({ ...folder.read(), lines: folder.read().lines.with(1, 'damaged') })
-        return run === first.run ? { ...folder, read } : folder
-      }
-      await write(simulation, 20)
-      expect(await recover(simulation, { store: { ...simulation.store, find } })).toMatchObject({
-        exit: 'breached',
-        verdict: { loss: { kind: 'unknown', why: expect.stringContaining('is damaged') } },
-      })
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'is reported as unknown if the journal of an earlier run is damaged',
+      async () => {
+        const { simulation, first } = await stopHalfWay()
+        const find: typeof simulation.store.find = (run) => {
+          const folder = simulation.store.find(run)
+          const read = () => ({ ...folder.read(), lines: folder.read().lines.with(1, 'damaged') })
+          return run === first.run ? { ...folder, read } : folder
+        }
+        await write(simulation, 20)
+        expect(await recover(simulation, { store: { ...simulation.store, find } })).toMatchObject({
+          exit: 'breached',
+          verdict: { loss: { kind: 'unknown', why: expect.stringContaining('is damaged') } },
+        })
+      },
+    )
 
-    it('is not counted twice by a resumed run', async () => {
+    it.runIf(isSampled(mode === 'zookeeper'))('is not counted twice by a resumed run', async () => {
       const { simulation, first } = await stopHalfWay()
       await recover(simulation, { approver: WITHOUT_BROKER_3 })
       const resumed = await recover(simulation, { scenario: multiBrokerRunbook }, first.run)
       expect(resumed).toMatchObject({ exit: 'breached', verdict: { loss } })
     })
 
-    it('is remembered by later runs even if the unattended run that detected it was refused', async () => {
-      const { simulation } = await loseFourRecords()
-      const first = await recover(simulation, {
-        scenario: multiBrokerRunbook,
-        approver: makeGrantApprover('simulated'),
-      })
-      expect(first).toMatchObject({ outcome: 'refused', verdict: { loss } })
-      for (const node of ['kafka1', 'kafka2']) await startByHand(simulation, node)
-      // The empty log has led, so the other 10 records are gone too.
-      expect(await recover(simulation)).toMatchObject({ exit: 'breached', verdict: { loss: { records: 14 } } })
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'is remembered by later runs even if the unattended run that detected it was refused',
+      async () => {
+        const { simulation } = await loseFourRecords()
+        const first = await recover(simulation, {
+          scenario: multiBrokerRunbook,
+          approver: makeGrantApprover('simulated'),
+        })
+        expect(first).toMatchObject({ outcome: 'refused', verdict: { loss } })
+        for (const node of ['kafka1', 'kafka2']) await startByHand(simulation, node)
+        // The empty log has led, so the other 10 records are gone too.
+        expect(await recover(simulation)).toMatchObject({ exit: 'breached', verdict: { loss: { records: 14 } } })
+      },
+    )
 
-    it('is no longer reported if the missing folder is put back before the next run', async () => {
-      const { simulation, records } = await loseFourRecords()
-      expect((await recover(simulation, { scenario: multiBrokerRunbook })).verdict.loss).toMatchObject(loss)
-      const log = simulation.world.log(1, AT.topic, AT.partition)
-      log.records.push(...records)
-      log.damage = null
-      expect(await recover(simulation, { scenario: multiBrokerRunbook })).toMatchObject(NONE)
-    })
+    it.runIf(isSampled(mode === 'zookeeper'))(
+      'is no longer reported if the missing folder is put back before the next run',
+      async () => {
+        const { simulation, records } = await loseFourRecords()
+        expect((await recover(simulation, { scenario: multiBrokerRunbook })).verdict.loss).toMatchObject(loss)
+        const log = simulation.world.log(1, AT.topic, AT.partition)
+        log.records.push(...records)
+        log.damage = null
+        expect(await recover(simulation, { scenario: multiBrokerRunbook })).toMatchObject(NONE)
+      },
+    )
 
-    it('is reported one last time by a run that finds the cluster repaired by hand', async () => {
-      const { simulation } = await stopHalfWay()
-      await startByHand(simulation, 'kafka3')
-      expect((await recover(simulation)).verdict).toMatchObject({ cause: 'nothing-to-recover', loss })
-      await kill(simulation, 3)
-      expect(await recover(simulation)).toMatchObject(NONE)
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'is reported one last time by a run that finds the cluster repaired by hand',
+      async () => {
+        const { simulation } = await stopHalfWay()
+        await startByHand(simulation, 'kafka3')
+        expect((await recover(simulation)).verdict).toMatchObject({ cause: 'nothing-to-recover', loss })
+        await kill(simulation, 3)
+        expect(await recover(simulation)).toMatchObject(NONE)
+      },
+    )
 
-    it('makes kdr recover exit with 9 (data was lost) even if the cluster was repaired by hand after a refused run', async () => {
-      const { simulation } = await loseFourRecords()
-      await recover(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') })
-      for (const node of ['kafka1', 'kafka2', 'kafka3']) await startByHand(simulation, node)
-      expect(await recoverAlone(simulation)).toMatchObject({ end: 'healthy', exit: 'breached', attempts: [], loss })
-    })
+    it.runIf(isSampled(mode === 'zookeeper'))(
+      'makes kdr recover exit with 9 (data was lost) even if the cluster was repaired by hand after a refused run',
+      async () => {
+        const { simulation } = await loseFourRecords()
+        await recover(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') })
+        for (const node of ['kafka1', 'kafka2', 'kafka3']) await startByHand(simulation, node)
+        expect(await recoverAlone(simulation)).toMatchObject({ end: 'healthy', exit: 'breached', attempts: [], loss })
+      },
+    )
 
     it('is unknown if the machines of all in-sync replicas rebooted, but zero if the processes were only killed', async () => {
       const simulation = await openCluster(mode)
@@ -201,33 +222,41 @@ describe.each(['zookeeper', 'kraft'] as const)(
       expect(await recover(simulation)).toMatchObject({ exit: 'breached', verdict })
     })
 
-    it('is zero if the processes were only killed, even if the recovery takes two runs', async () => {
-      const simulation = await openCluster(mode)
-      getDisasters(simulation).cutPower()
-      expect((await recover(simulation, { scenario: quorumRunbook, approver: WITHOUT_BROKER_3 })).exit).toBe('stopped')
-      expect(await recover(simulation)).toMatchObject(NONE)
-    })
+    it.runIf(isSampled(mode === 'kraft'))(
+      'is zero if the processes were only killed, even if the recovery takes two runs',
+      async () => {
+        const simulation = await openCluster(mode)
+        getDisasters(simulation).cutPower()
+        expect((await recover(simulation, { scenario: quorumRunbook, approver: WITHOUT_BROKER_3 })).exit).toBe(
+          'stopped',
+        )
+        expect(await recover(simulation)).toMatchObject(NONE)
+      },
+    )
 
-    it('is no longer carried over once a diagnosis finds the cluster healthy, or after a day', async () => {
-      const { simulation } = await stopHalfWay()
-      const { clock, ports } = simulation
-      const store = { ...simulation.store, incidentEnds: openStateFiles<number>(createTestFolder('incident')) }
-      const printed: string[] = []
-      const terminal = { columns: 200, err: (line: string) => printed.push(line) }
-      const invocation = { terminal } as unknown as Invocation
-      const target = await ports.platform.identity(NO_ABORT)
-      const countOpenRuns = async (later = 0) =>
-        findIncidentRuns({ runs: store, healthyAt: readHealthyAt(store, target) }, target, clock.now() + later).length
-      const diagnose = async () => {
-        const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
-        return endIncident(invocation, store, survey, diagnoseCluster(survey))
-      }
-      expect(await diagnose()).toBeNull()
-      expect([await countOpenRuns(hours(23)), await countOpenRuns(hours(25))]).toEqual([1, 0])
-      await startByHand(simulation, 'kafka3')
-      expect(await diagnose()).toMatchObject(loss)
-      expect(printed.join()).toContain('at least 4 records')
-      expect(await countOpenRuns()).toBe(0)
-    })
+    it.runIf(isSampled(mode === 'zookeeper'))(
+      'is no longer carried over once a diagnosis finds the cluster healthy, or after a day',
+      async () => {
+        const { simulation } = await stopHalfWay()
+        const { clock, ports } = simulation
+        const store = { ...simulation.store, incidentEnds: openStateFiles<number>(createTestFolder('incident')) }
+        const printed: string[] = []
+        const terminal = { columns: 200, err: (line: string) => printed.push(line) }
+        const invocation = { terminal } as unknown as Invocation
+        const target = await ports.platform.identity(NO_ABORT)
+        const countOpenRuns = async (later = 0) =>
+          findIncidentRuns({ runs: store, healthyAt: readHealthyAt(store, target) }, target, clock.now() + later).length
+        const diagnose = async () => {
+          const survey = await composeRun(simulation).deps.observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+          return endIncident(invocation, store, survey, diagnoseCluster(survey))
+        }
+        expect(await diagnose()).toBeNull()
+        expect([await countOpenRuns(hours(23)), await countOpenRuns(hours(25))]).toEqual([1, 0])
+        await startByHand(simulation, 'kafka3')
+        expect(await diagnose()).toMatchObject(loss)
+        expect(printed.join()).toContain('at least 4 records')
+        expect(await countOpenRuns()).toBe(0)
+      },
+    )
   },
 )

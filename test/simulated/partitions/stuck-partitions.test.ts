@@ -20,7 +20,7 @@ import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { multiBrokerRunbook, singleBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
-import { describeKills } from '../kill-and-resume.ts'
+import { describeKillsAtChanges } from '../kill-and-resume.ts'
 import type { Simulation } from '../simulation.ts'
 
 const scenario = await loadRunbook(partitionsScenario)
@@ -231,7 +231,7 @@ it("reads the log of a dead broker while another request for the cluster's state
   expect(findBrokerNode(survey, 1)?.signals.known).toBe(true)
 })
 
-describeKills([
+describeKillsAtChanges([
   {
     name: 'a damaged leader',
     broken: () => breakWith('damage-leader-copy'),

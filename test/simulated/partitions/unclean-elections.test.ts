@@ -1,5 +1,6 @@
 // The loss of many partitions is one decision: one question, a screen that grows with the topics, and a fresh survey
 // before each batch of elections.
+
 import { describe, expect, it } from 'vitest'
 import { clearSimElr } from '../../../src/adapters/simulated/controller.ts'
 import { emptySimDisk } from '../../../src/adapters/simulated/disks.ts'
@@ -14,6 +15,7 @@ import type { TopicPartition } from '../../../src/ports/kafka.ts'
 import { buildElectionStep, MAX_PARTITIONS_PER_REQUEST } from '../../../src/steps/partitions/elect-replica.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, openSimulation } from '../harness.ts'
@@ -82,23 +84,30 @@ const refusePartition = (
   return { ...write, kafka: { ...write.kafka, [request]: refusing[request] } }
 }
 
-describe('2,000 partitions in 20 topics that need an unclean election', () => {
+/** A line for each partition would break the limit of the screen with either number. */
+const PER_TOPIC = sampleOrAll(10, 100)
+const TOTAL = 20 * PER_TOPIC
+
+describe(`${TOTAL} partitions in 20 topics that need an unclean election`, () => {
   it('take one question and at most 150 lines, in the dry run, at a terminal and in a log', async () => {
-    const simulation = await openLostIsr('kraft', 20, 100)
+    const simulation = await openLostIsr('kraft', 20, PER_TOPIC)
     const dryRun = await transcribeDryRun(compose(simulation))
     const { lines, events, result } = await transcribeRun(compose(simulation))
 
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(listElected(simulation)).toHaveLength(2000)
-    expect(listLossGates(result)).toMatchObject([{ challenge: '0', details: { length: 2000 } }])
-    expect(result.lossAccepted).toHaveLength(2000)
+    expect(listElected(simulation)).toHaveLength(TOTAL)
+    expect(listLossGates(result)).toMatchObject([{ challenge: '0', details: { length: TOTAL } }])
+    expect(result.lossAccepted).toHaveLength(TOTAL)
+    const topicRow = new RegExp(` topic\\d+ +${String(PER_TOPIC).padEnd(12)}(0|unknown) +unknown$`)
     for (const screen of [dryRun.lines, lines, await transcribeLog(events)]) {
       expect(screen.length).toBeLessThanOrEqual(150)
       expect(screen.join('\n').length).toBeLessThanOrEqual(150 * 80)
-      expect(screen.filter((line) => / topic\d+ +100 {9}(0|unknown) +unknown$/.test(line))).toHaveLength(20)
+      expect(screen.filter((line) => topicRow.test(line))).toHaveLength(20)
     }
     const lastScreen = lines.slice(0, lines.findIndex((line) => line.includes('? Type 0')) + 1).slice(-24)
-    expect(lastScreen.join('\n')).toMatch(/Topic +Partitions +Lost with acks=all.*Records of 2000 partitions in 20/s)
+    expect(lastScreen.join('\n')).toMatch(
+      new RegExp(`Topic +Partitions +Lost with acks=all.*Records of ${TOTAL} partitions in 20`, 's'),
+    )
   })
 })
 

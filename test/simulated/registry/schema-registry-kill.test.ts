@@ -4,7 +4,7 @@ import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { registryRunbook } from '../../helpers/runbooks.ts'
 import { SAMPLE_VERSIONS } from '../../helpers/sample-schemas.ts'
 import { listViolations } from '../harness.ts'
-import { describeKills, type KillCase } from '../kill-and-resume.ts'
+import { describeKillsAtChanges, type KillCase } from '../kill-and-resume.ts'
 import { exportManifestFile, openWithSchemas } from '../registry-setup.ts'
 
 /** Filled in again by every world, with the same content each time, because the seed is the same. */
@@ -38,7 +38,7 @@ const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): K
   ],
 })
 
-describeKills([
+describeKillsAtChanges([
   oneCase('one registry killed', 'kill-registry', true),
   oneCase('every registry stopped', 'stop-registry', true),
   oneCase('schemas lost, replayed', 'lose-schemas', true),

@@ -13,7 +13,7 @@ import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { loadRunbook, type RecoveryOptions, type Scenario } from '../../../src/scenarios/shared/scenario.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
-import { sampleUnknownVariants } from '../../helpers/repetitions.ts'
+import { isSampled, sampleUnknownVariants } from '../../helpers/repetitions.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
 import { composeRun, listViolations, openSimulation } from '../harness.ts'
 import { runDrill } from '../operations.ts'
@@ -77,6 +77,9 @@ const CASES = IN_PLACE.flatMap((entry) =>
 )
 
 describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
+  // CI drills every fault in one mode, which alternates, and the quorum's faults in both.
+  const isModeSampled = (at: number) => isSampled(entry.drill.kraft !== undefined || MODES[at % 2] === mode)
+
   it('is chosen by the diagnosis, and recovers and verifies the cluster under load without losing a record', async () => {
     const simulation = worldOf(mode)
     const { deps } = await depsFor(entry, simulation)
@@ -102,8 +105,9 @@ describe.each(CASES)('the recovery scenario $name', ({ entry, mode }) => {
   })
 
   it('passes a drill with each of its faults', async () => {
-    for (const fault of Object.keys(entry.drill.faults) as Fault[]) {
+    for (const [at, fault] of (Object.keys(entry.drill.faults) as Fault[]).entries()) {
       if (!(await canSuffer(mode, fault))) continue
+      if (!isModeSampled(at) && (await canSuffer(mode === 'kraft' ? 'zookeeper' : 'kraft', fault))) continue
       const simulation = worldOf(mode)
       const said = entry.drill.faults[fault] ?? {}
       const expects = said.refusedOn?.includes('simulated') === true ? { ...said, outcome: 'refused' as const } : said

@@ -3,7 +3,7 @@
 // one in the middle of a run.
 // Half of the cases are played at a terminal. Faults that need a person are repaired as kdr advises, and no refusal may
 // outlive that repair.
-// Of the pairs, a test run plays every 40th. KDR_PAIRS=all plays all of them.
+// Of the pairs, a test run plays every 80th. KDR_PAIRS=all plays all of them.
 import { describe, expect, it } from 'vitest'
 import type { RunEvent } from '../../../src/engine/events.ts'
 import { KdrError } from '../../../src/errors.ts'
@@ -16,7 +16,7 @@ import { breakNode, type RepairableFault, repairAsAdvised } from '../hand-repair
 import { findEffectsWithoutIntent, openSimulation } from '../harness.ts'
 import type { Simulation, SimulationOptions } from '../simulation.ts'
 
-const PAIRS = process.env['KDR_PAIRS'] ?? '40'
+const PAIRS = process.env['KDR_PAIRS'] ?? '80'
 const EVERY_NTH = PAIRS === 'all' ? 1 : Number(PAIRS)
 
 const CLUSTERS: Readonly<Record<string, Partial<SimulationOptions>>> = {
@@ -152,20 +152,22 @@ describe.each(Object.entries(CLUSTERS))(
   (_, options) => {
     const faults = listFaults(options)
 
-    it.each(faults.map((fault, at) => [fault, at] as const))(
+    const isDrawn = (row: number, column: number, shift: number) => (row * 7 + column + shift) % EVERY_NTH === 0
+    const hasPair = (row: number) => faults.some((_, column) => isDrawn(row, column, 0) || isDrawn(row, column, 11))
+
+    it.each(faults.map((fault, at) => [fault, at] as const).filter(([, row]) => hasPair(row)))(
       'leads to a healthy cluster or to a manual repair after %s and a second fault',
       async (first, row) => {
         const found: string[] = []
         for (const [column, second] of faults.entries()) {
-          const isDrawn = (shift: number) => (row * 7 + column + shift) % EVERY_NTH === 0
           const isAtTerminal = row % 2 === 0
-          const before = isDrawn(0) ? await openWithRecords(options) : null
+          const before = isDrawn(row, column, 0) ? await openWithRecords(options) : null
           if (before !== null && (await inject(before, first))) {
             await before.clock.sleep(seconds(15))
             if (await inject(before, second))
               found.push(...describeProblems(`then ${second}`, before, await followNext(before, { isAtTerminal })))
           }
-          const during = isDrawn(11) ? await openWithRecords(options) : null
+          const during = isDrawn(row, column, 11) ? await openWithRecords(options) : null
           if (during === null || !(await inject(during, first))) continue
           const moment = (row + column) % MOMENTS.length
           found.push(...(await followWithSecondFault(during, second, moment, !isAtTerminal)).problems)

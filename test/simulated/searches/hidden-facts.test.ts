@@ -1,15 +1,17 @@
 // Hides facts in a seeded sample of the disasters. test/long/hidden-facts.test.ts takes all of them.
+
 import { expect, it } from 'vitest'
 import { createSeededRandom } from '../../../src/adapters/simulated/clock.ts'
 import { valueForDisplay } from '../../../src/model/known.ts'
 import { pickSeveral } from '../../chaos/plan.ts'
+import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { openSimulation } from '../harness.ts'
 import { DISASTERS } from '../hidden-facts/disasters.ts'
 import { takeSurvey } from '../hidden-facts/judge-diagnosis.ts'
 import { describeUnexcused } from '../hidden-facts/report.ts'
 import { answer, Search } from '../hidden-facts/search.ts'
 
-const SAMPLE_SIZE = 20
+const SAMPLE_SIZE = sampleOrAll(9, 20)
 const random = createSeededRandom(Number(process.env['KDR_SEED'] ?? 1), 'hidden facts')
 
 it.each(pickSeveral(random, DISASTERS, SAMPLE_SIZE))('no hidden fact makes good news: $name', async ({ judge }) => {

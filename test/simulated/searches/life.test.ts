@@ -1,8 +1,10 @@
 // Random lives of a simulated cluster, restored to random moments: see test/life.
+
 import { expect, it } from 'vitest'
 import { reconcileCluster } from '../../../src/adapters/simulated/controller.ts'
 import type { SimPartition } from '../../../src/adapters/simulated/state.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { chooseLifeSeeds, LIFE_GROUP, type LifeCluster, playLife } from '../../life/life.ts'
 import { openSimulation } from '../harness.ts'
 
@@ -42,8 +44,8 @@ const openCluster = (seed: number): LifeCluster => {
   }
 }
 
-const SAMPLE = 10
-const SEEDS = chooseLifeSeeds(SAMPLE)
+const SAMPLE = 4
+const SEEDS = chooseLifeSeeds(sampleOrAll(SAMPLE, 10))
 const reachedKinds = new Set<string>()
 
 it.each(SEEDS)('restores life %i as it was at random moments', async (seed) => {
@@ -52,6 +54,9 @@ it.each(SEEDS)('restores life %i as it was at random moments', async (seed) => {
   expect(problems, diary).toEqual([])
 })
 
-it.runIf(SEEDS.length >= SAMPLE)('reaches merges, new chains and prunes', () => {
-  expect([...reachedKinds].sort()).toEqual(['chain', 'merge', 'prune'])
-})
+it.runIf(process.env['KDR_SEED'] === undefined && SEEDS.length >= SAMPLE)(
+  'reaches merges, new chains and prunes',
+  () => {
+    expect([...reachedKinds].sort()).toEqual(['chain', 'merge', 'prune'])
+  },
+)

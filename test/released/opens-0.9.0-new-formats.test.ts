@@ -60,6 +60,7 @@ it('does not count the deleted copy as a lost topic', async () => {
 it.each([
   ['rolled-back', ['full_backup_20270104_042034']],
   ['purged', ['full_backup_20270104_042037', 'full_backup_20270104_042046']],
+  ['noted-later', ['full_backup_20270104_042043']],
 ])('holds the only backups of the records of %s', async (name, held) => {
   const store = openStore(name)
   const { backups } = await readStoreInventory(store, NO_ABORT)

@@ -159,7 +159,7 @@ export const findLossHolds = async (
   const unsaved = await findUnsavedRestores(store, inventory, notes, signal)
   if (unsaved.size === 0) return holds
   const sources = [...unsaved].flatMap((note) =>
-    (note.restore ?? note.source) && hasBackups(note, backups) ? listRestoreSources(note, backups) : [],
+    note.kind !== 'closed' && hasBackups(note, backups) ? listRestoreSources(note, backups) : [],
   )
   const saved = notes.filter((note) => !unsaved.has(note))
   const isHeld = (name: string, among: readonly LossHold[]) => among.some(({ backup }) => backup === name)

@@ -12,6 +12,7 @@ import { saveCopy } from '../../../src/steps/data/replace-topic.ts'
 import { minutes, seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { toStoreSources } from '../data-recovery-setup.ts'
 import { getDisasters } from '../disasters.ts'
@@ -82,13 +83,21 @@ const stage = async () => {
   return { simulation, store, protect, older, findLatest, lose, rebuild, restore }
 }
 
-it.each<[string, boolean, (older: string) => Flags]>([
+type Rebuild = [name: string, keepsId: boolean, toFlags: (older: string) => Flags]
+
+// CI plays each kind of rebuild once, and both answers for the cluster id with new offsets and with an earlier state.
+it.each<Rebuild>([
   ['new offsets', false, () => MAPPED],
   ['new offsets and --retained-only', true, () => ({ ...MAPPED, retainedOnly: true })],
-  ['--to-time', false, () => ({ toTime: FIRST_TIMESTAMP + 20 })],
   ['--to-time', true, () => ({ toTime: FIRST_TIMESTAMP + 20 })],
   ['an older backup', false, (name) => ({ name })],
-  ['an older backup', true, (name) => ({ name })],
+  ...sampleOrAll<Rebuild[]>(
+    [],
+    [
+      ['--to-time', false, () => ({ toTime: FIRST_TIMESTAMP + 20 })],
+      ['an older backup', true, (name) => ({ name })],
+    ],
+  ),
 ])('brings back what was written after a rebuild with %s (same cluster id: %s)', async (_, keepsId, toFlags) => {
   const { simulation, protect, older, findLatest, lose, rebuild } = await stage()
   const formerId = simulation.state.clusterId

@@ -26,19 +26,37 @@ const wordsOf = async (simulation: Simulation) =>
 const released = ({ world }: Simulation) =>
   world.effects.filter(({ what }) => what === 'release').map(({ target }) => target)
 
-/** Kills the run as soon as its journal has this line. */
-const stoppedAt = async (
-  type: string,
-  step: string,
-  options: Parameters<typeof openLostCluster>[0] = { registries: 1 },
-  rebuild = {},
-): Promise<CompleteLossSetup> => {
+type LossOptions = Parameters<typeof openLostCluster>[0]
+const WITH_REGISTRY: LossOptions = { registries: 1 }
+
+const playUnkilledRun = async (options: LossOptions, rebuild: object) => {
   const whole = await openLostCluster(options)
   const { run } = await executeRun(composeRebuild(whole, rebuild, { pace: PACE }).deps)
   const lines = whole.simulation.store
     .find(run)
     .read()
     .lines.map((line) => JSON.parse(line) as { type: string; step?: string })
+  return { lines, words: await wordsOf(whole.simulation) }
+}
+
+const unkilledRuns = new Map<string, ReturnType<typeof playUnkilledRun>>()
+
+/** The journal and the records of a run that is not killed. The simulation is deterministic, so it plays only once. */
+const getUnkilledRun = (options: LossOptions = WITH_REGISTRY, rebuild = {}) => {
+  const key = JSON.stringify([options, rebuild])
+  const run = unkilledRuns.get(key) ?? playUnkilledRun(options, rebuild)
+  unkilledRuns.set(key, run)
+  return run
+}
+
+/** Kills the run as soon as its journal has this line. */
+const stoppedAt = async (
+  type: string,
+  step: string,
+  options: LossOptions = WITH_REGISTRY,
+  rebuild = {},
+): Promise<CompleteLossSetup> => {
+  const { lines } = await getUnkilledRun(options, rebuild)
   const loss = await openLostCluster(options)
   loss.simulation.crashAfterLine(lines.findIndex((line) => line.type === type && line.step === step) + 1)
   await executeRun(composeRebuild(loss, rebuild, { pace: PACE }).deps).catch(() => {})
@@ -57,8 +75,6 @@ describe('a complete-loss recovery that was killed', () => {
   ])(
     'is finished by a new run that restores the same records, after a kill at the event %s of the step %s',
     async (type, step) => {
-      const whole = await openLostCluster({ registries: 1 })
-      await executeRun(composeRebuild(whole, {}, { pace: PACE }).deps)
       const loss = await stoppedAt(type, step)
       const [before = null] = loss.simulation.store.list()
       const approver = createGrantApprover(
@@ -67,7 +83,7 @@ describe('a complete-loss recovery that was killed', () => {
       )
       const result = await executeRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
       expect(result.outcome, result.why).toBe('recovered')
-      expect(await wordsOf(loss.simulation)).toEqual(await wordsOf(whole.simulation))
+      expect(await wordsOf(loss.simulation)).toEqual((await getUnkilledRun()).words)
       expect(released(loss.simulation)).toEqual(['schema-registry', 'billing', 'shop'])
       expect(listViolations(loss.simulation)).toEqual([])
     },

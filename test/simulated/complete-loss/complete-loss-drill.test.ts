@@ -13,6 +13,7 @@ import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
 import { loadRunbook, type RecoveryOptions } from '../../../src/scenarios/shared/scenario.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { listUnknownVariants } from '../../helpers/survey.ts'
 import { composeRebuild, openBackedUpCluster, openLostCluster } from '../complete-loss-setup.ts'
 import { composeRun, openSimulation } from '../harness.ts'
@@ -97,23 +98,32 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
     expect(kept).toEqual([3, 3])
   })
 
-  it('counts the same number of lost records as kdr assess, even if some records were stored but acknowledged late', async () => {
-    const { report } = await drill(mode, undefined, true)
-    expect(report).toMatchObject({ outcome: 'recovered', problems: [], ledger: { lostSaved: 0, duplicated: 0 } })
-    expect(report.ledger.lost).toBeGreaterThan(0)
-    expect(report.assessment.lost).toBe(report.ledger.lost)
-  })
+  // The records and the backups are the same in both modes.
+  const itInOneMode = it.runIf(isSampled(mode === 'kraft'))
 
-  it('refuses a backup that is cut off before it starts a run, as the recovery in an incident does', async () => {
-    await expect(
-      drill(
-        mode,
-        spoilIncrement((bytes) => bytes.subarray(0, -1)),
-      ),
-    ).rejects.toMatchObject({ exit: 'corrupt' })
-  })
+  itInOneMode(
+    'counts the same number of lost records as kdr assess, even if some records were stored but acknowledged late',
+    async () => {
+      const { report } = await drill(mode, undefined, true)
+      expect(report).toMatchObject({ outcome: 'recovered', problems: [], ledger: { lostSaved: 0, duplicated: 0 } })
+      expect(report.ledger.lost).toBeGreaterThan(0)
+      expect(report.assessment.lost).toBe(report.ledger.lost)
+    },
+  )
 
-  it('fails if a backup is damaged, and keeps the backups for a resume', async () => {
+  itInOneMode(
+    'refuses a backup that is cut off before it starts a run, as the recovery in an incident does',
+    async () => {
+      await expect(
+        drill(
+          mode,
+          spoilIncrement((bytes) => bytes.subarray(0, -1)),
+        ),
+      ).rejects.toMatchObject({ exit: 'corrupt' })
+    },
+  )
+
+  itInOneMode('fails if a backup is damaged, and keeps the backups for a resume', async () => {
     const { report, removed } = await drill(
       mode,
       spoilIncrement((bytes) => bytes.fill(0xff, 600, 640)),

@@ -6,6 +6,7 @@ import { appendToLeader } from '../../../src/adapters/simulated/controller.ts'
 import { known, unknown } from '../../../src/model/known.ts'
 import { days } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { useCommandLine } from '../command-line.ts'
 import {
   ACL,
@@ -328,7 +329,7 @@ it('tells a deleted topic from a reset if the backups have only that topic', asy
   await run(7, 'diagnose')
 })
 
-it('raises no alarm in a month of ordinary life, and prunes by the rule alone', async () => {
+it('raises no alarm in weeks of ordinary life, and prunes by the rule alone', async () => {
   const { run, cluster, prune, isStored, store } = await stageCluster(openCommandLine(), {
     begins: Date.now() - days(40),
   })
@@ -363,7 +364,8 @@ it('raises no alarm in a month of ordinary life, and prunes by the rule alone', 
   await createTopics(cluster, ['table'], { 'cleanup.policy': 'compact' })
 
   const fulls: string[] = []
-  for (let day = 0; day < 30; day += 1) {
+  // In 16 days, each event happens on an even and on an odd day.
+  for (let day = 0; day < sampleOrAll(16, 30); day += 1) {
     await produce(cluster, [...TOPICS, 'table'], 'key', 'key')
     transact()
     const made = await run(0, `backup create -o json${day % 3 === 0 ? '' : ' --incremental'}`)

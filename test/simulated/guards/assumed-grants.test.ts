@@ -11,6 +11,7 @@ import type { ClusterNode, NodeRole } from '../../../src/model/node.ts'
 import { ALL_SCENARIOS } from '../../../src/scenarios/index.ts'
 import { seconds } from '../../../src/units.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { useCommandLine } from '../command-line.ts'
 import { type Cluster, produce } from '../lost-data-setup.ts'
 
@@ -54,6 +55,22 @@ const FAILURES: Readonly<Record<string, (cluster: Cluster) => unknown>> = {
 const NEEDS_THREE_BROKERS = ['single-broker --broker 3', 'partitions']
 const NEEDS_BACKUP = ['complete-loss', 'topic orders', 'offsets --group billing']
 
+/**
+ * The layouts on which CI plays a failure. One without an entry gets every layout, as `multi-broker` does, which depends
+ * most on where the controllers are. A dead broker is played where it takes the quorum with it, and where it does not.
+ */
+const SAMPLED_LAYOUTS: Readonly<Record<string, readonly (keyof typeof LAYOUTS)[]>> = {
+  'single-broker': ['one combined node', 'three combined nodes', 'three brokers, of which 1 is the only controller'],
+  'single-broker --broker 3': ['five brokers, of which 1, 4 and 5 are controllers'],
+  zookeeper: ['three brokers with ZooKeeper', 'five brokers with dedicated controllers', 'five combined nodes'],
+  'disk-full': ['one combined node', 'three combined nodes'],
+  partitions: ['five brokers with dedicated controllers'],
+  'schema-registry': ['one broker with ZooKeeper'],
+  'complete-loss': ['three brokers with ZooKeeper', 'three combined nodes'],
+  'topic orders': ['one combined node'],
+  'offsets --group billing': ['three brokers with ZooKeeper'],
+}
+
 /** Starts a cluster with records and a group. Its topics have one, two and three replicas, as far as brokers exist. */
 const stage = async (layout: Layout) => {
   const { deploy, kdr, configure } = open()
@@ -93,12 +110,13 @@ it('has a failure for every scenario', () => {
   )
 })
 
-describe.each(Object.entries<Layout>(LAYOUTS))('on %s', (_, layout) => {
+describe.each(Object.entries<Layout>(LAYOUTS))('on %s', (name, layout) => {
   const failures = Object.entries(FAILURES).filter(
     ([words]) => layout.ids?.length !== 1 || !NEEDS_THREE_BROKERS.includes(words),
   )
+  const sample = failures.filter(([words]) => isSampled(SAMPLED_LAYOUTS[words]?.some((each) => each === name) ?? true))
 
-  it.each(failures)('the rehearsal of %s predicts the recovery and its approvals', async (words, cause) => {
+  it.each(sample)('the rehearsal of %s predicts the recovery and its approvals', async (words, cause) => {
     const { cluster, kdr, readJson, rehearse, diagnose } = await stage({
       ...layout,
       registries: words === 'schema-registry' ? 2 : 0,

@@ -14,6 +14,7 @@ import type { KafkaRestoreWriter } from '../../../src/ports/kafka-backup.ts'
 import { buildRestoreRunbook } from '../../../src/scenarios/restore/runbook.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { composeRun, openSimulation } from '../harness.ts'
 import { selectKillLines } from '../kill-and-resume.ts'
 import {
@@ -612,7 +613,12 @@ describe('restore of a backup', () => {
       const whole = openSimulation({ topics: [] })
       const { run } = await executeRun(composeRestore(whole, store, { name }).deps)
       const wanted = await dumpAllPartitions(first)
-      for (const line of selectKillLines('after', whole.store.find(run).read().lines)) {
+      const { lines } = whole.store.find(run).read()
+      // A new run continues by the changes that were made, so CI leaves the kills between them to the resume.
+      const isAtChange = (line: number) => /"type":"step\.(intent|acted)"/.test(lines[line - 1] ?? '')
+      const kills = selectKillLines('after', lines).filter((line) => isSampled(how === 'resume' || isAtChange(line)))
+      expect(kills).not.toEqual([])
+      for (const line of kills) {
         const killed = openSimulation({ topics: [] })
         killed.crashAfterLine(line)
         await executeRun(composeRestore(killed, store, { name }).deps).catch(() => {})

@@ -10,6 +10,7 @@ import { walkBatches } from '../../../src/model/batches/batch.ts'
 import type { WritePorts } from '../../../src/ports/world.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { isSampled } from '../../helpers/repetitions.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { getDisasters } from '../disasters.ts'
 import { openSimulation } from '../harness.ts'
@@ -164,7 +165,12 @@ const MISTAKES: readonly (readonly [kind: string, changes: TaskChanges, lack: st
 describe.each([
   ['restore', (kind?: string) => stageRestore({}, { acls: [], users: kind === 'user' ? [] : users })],
   ['rebuild', stageRebuild],
-])('a %s', (_, stage) => {
+])('a %s', (name, stage) => {
+  // Both end with the same comparison, so CI gives a rebuild only its records, ACLs and schemas.
+  const isPlayed = ([kind]: readonly [string, ...unknown[]]) =>
+    isSampled(name === 'restore' || ['records', 'acl', 'schema'].includes(kind))
+  const [drops, mistakes] = [Object.entries(DROPS).filter(isPlayed), MISTAKES.filter(isPlayed)]
+
   it('ends well without sabotage, and reports nothing that the cluster has', async () => {
     const staged = await stage()
     const { exit, why, verdict } = await run(staged)
@@ -173,7 +179,7 @@ describe.each([
     expect(findRestoreReport(staged.events)?.notRestored).toEqual([])
   })
 
-  it.each(Object.entries(DROPS))('does not end well if the cluster acknowledges and drops: %s', async (kind, drop) => {
+  it.each(drops)('does not end well if the cluster acknowledges and drops: %s', async (kind, drop) => {
     const staged = await stage(kind)
     const { write } = staged.deps
     const dropping = drop(write.restore)
@@ -185,7 +191,7 @@ describe.each([
     expect(exit, why).not.toBe('ok')
   })
 
-  it.each(MISTAKES)('finishes as incomplete if its own plan forgets: %s', async (kind, changes, lack, command) => {
+  it.each(mistakes)('finishes as incomplete if its own plan forgets: %s', async (kind, changes, lack, command) => {
     const staged = await stage(kind)
     const { exit, why } = await run(staged, changes)
     expect(why).toContain(`the cluster lacks ${lack}`)

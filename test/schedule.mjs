@@ -31,6 +31,8 @@ export const SCHEDULE = [
       // CI kills kdr in the recoveries of one broker, a full disk, the registry and a complete loss.
       'simulated/*/(multi-broker|ordinals|operator|zookeeper|zookeeper-sets|failover|live-clients|changed-steps)-kill',
       'simulated/*/(home|all-nodes|failover-seeds|reset-ways-out|endings)',
+      // In CI, restore-sabotage plants the same kinds of mistakes in the plan of a restore.
+      'simulated/restore/planted-mistakes',
       'unit/backup/(protect/year|any-size|merge/random-histories|shards/plan-shards-racks)',
       'unit/model/(memory-heap-growth|batches/repack-random)',
       'unit/cli/commands/(same-numbers|readiness/install/environment)',
@@ -71,7 +73,7 @@ export const SCHEDULE = [
       'unit/(scenarios/diagnose|report/report|report/report-result)',
       // Their backups use real threads or folders.
       'simulated/*/(quorum-rebuild|missing-data|advice|protect|schema-ids|running-registry|recover-topic|complete-loss*)',
-      'simulated/*/(planted-mistakes|shrunken-logs|write-test|quiet-cluster|incident-report|objectives|*screens)',
+      'simulated/*/(shrunken-logs|write-test|quiet-cluster|incident-report|objectives|*screens)',
       'simulated/*/(abandon*|protect-after-restore|left-changes|assumed-grants|expired-lock|failover-uncopied)',
       'simulated/*/restore-(shards|operators|backup|other-choice|quotas|broker-failure|client-state)',
       'simulated/*/restore-(gaps|sabotage|releases|unseen|moment|rights|omitted-resources)',

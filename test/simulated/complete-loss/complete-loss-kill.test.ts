@@ -1,6 +1,6 @@
 // kill -9 of kdr around every effect of a recovery from complete loss, then resume.
 import { composeRebuild, openLostCluster } from '../complete-loss-setup.ts'
-import { describeKills } from '../kill-and-resume.ts'
+import { describeKillsAtChanges } from '../kill-and-resume.ts'
 import type { Simulation } from '../simulation.ts'
 
 const options = { mode: 'kraft', registries: 1 } as const
@@ -26,7 +26,7 @@ const effectsOf = ({ world }: Simulation) =>
     .filter(({ by, what }) => by === 'kdr' && (what === 'hold' || what === 'release'))
     .map(({ what, target }) => `${what} ${target}`)
 
-describeKills([
+describeKillsAtChanges([
   {
     name: 'complete loss in kraft',
     broken: async () => (await openLostCluster(options)).simulation,

@@ -1,7 +1,7 @@
 // Reads neighbouring entries of a backup's archive with one request, to speed up a verification. Each entry is a gzip
 // member with a byte range of its own. An incremental backup has a small entry for each partition, and a request to a
 // bucket takes about as long for 50 KB as for a megabyte.
-import { AlignedBufferPool, limitHeapGrowth } from '../../model/memory.ts'
+import { AlignedBufferPool, copyIntoShared, limitHeapGrowth } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
 import { MIB } from '../../units.ts'
 
@@ -47,9 +47,9 @@ export const createJoinedReader = (store: BackupStoreReader): JoinedReader => {
       for (const [{ file, start, end }, joined] of loadedRanges) {
         if (file !== name || range.start < start || end < range.end) continue
         const bytes = joined.subarray(range.start - start, range.end - start)
-        return into === undefined || into.length < bytes.length
-          ? Buffer.from(bytes)
-          : into.subarray(0, bytes.copy(into))
+        if (into === undefined || into.length < bytes.length) return Buffer.from(bytes)
+        copyIntoShared(into, 0, bytes)
+        return into.subarray(0, bytes.length)
       }
       return store.read(name, range, signal, into)
     },

@@ -1,11 +1,13 @@
 // The main thread stands in for a worker thread that does not start, so other tests would pass with a broken one.
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { readdirSync, readFileSync } from 'node:fs'
 import type { Worker } from 'node:worker_threads'
 import { expect, it, onTestFinished } from 'vitest'
 import { onThreadFailure } from '../../src/backup/format/thread-pool.ts'
-import { openRepackPool, repackInThread } from '../../src/backup/restore/repack-threads.ts'
-import { BATCH_FIELD_OFFSET } from '../../src/model/batches/batch.ts'
+import { decodeRecordInThread, openRepackPool, repackInThread } from '../../src/backup/restore/repack-threads.ts'
+import { BATCH_FIELD_OFFSET, type BatchView, walkBatches } from '../../src/model/batches/batch.ts'
+import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
 import { repackBatches } from '../../src/model/batches/repack.ts'
 import { makeTinyBatches } from '../helpers/batches.ts'
 
@@ -30,6 +32,46 @@ it('repacks every codec in the built thread, from shared and from other memory',
   worker.on('message', () => answers++)
   expect(await Promise.all(jobs)).toEqual(Array(2).fill(repackBatches(segment, OPTIONS)))
   expect(answers).toBe(2)
+})
+
+/** Builds a batch of 100 records that is large enough for a thread. */
+const makeLargeBatch = (codec: number): BatchView => {
+  const records = Array.from({ length: 100 }, (_, at) => ({
+    offset: BigInt(at),
+    timestamp: 1000 + at,
+    key: at === 0 ? null : Buffer.from(`key-${at}`),
+    value: Buffer.concat([randomBytes(300), Buffer.alloc(300)]),
+    headers: [
+      { key: Buffer.from('empty'), value: Buffer.alloc(0) },
+      { key: Buffer.from('null'), value: null },
+    ],
+  }))
+  const encoded = encodeBatches(records, { codec, maxBytes: 1e6 }).map(({ batch }) => batch)
+  return walkBatches(Buffer.concat(encoded)).next().value as BatchView
+}
+
+it('decodes a record of every codec in a thread that the load has started, and starts none itself', async () => {
+  const pool = openRepackPool(new URL(threadFile, PARTS))
+  const batches = [1, 2, 3, 4].map(makeLargeBatch)
+  const decodeAt = (offset: bigint) => Promise.all(batches.map((batch) => decodeRecordInThread(batch, offset, pool)))
+  const listRecordsAt = (at: number) => batches.map((batch) => decodeRecords(batch)[at])
+  expect(await decodeAt(0n)).toStrictEqual(listRecordsAt(0))
+  expect(pool.choose(0)).toBeNull()
+
+  const started = once(process, 'worker')
+  await repackInThread(segment, OPTIONS, 1, pool)
+  const [worker] = (await started) as [Worker]
+  onTestFinished(async () => void (await worker.terminate()))
+  const answers: unknown[] = []
+  worker.on('message', (answer) => answers.push(answer))
+  expect(await decodeAt(0n)).toStrictEqual(listRecordsAt(0))
+  expect(await decodeAt(99n)).toStrictEqual(listRecordsAt(99))
+  expect(answers.filter((answer) => answer !== null)).toHaveLength(8)
+  expect(await decodeAt(100n)).toEqual(Array(4).fill(null))
+
+  const damaged = makeLargeBatch(1)
+  damaged.bytes.fill(0x7e, BATCH_FIELD_OFFSET.records, BATCH_FIELD_OFFSET.records + 1)
+  await expect(decodeRecordInThread(damaged, 0n, pool)).rejects.toMatchObject({ code: 'corrupt-batch' })
 })
 
 const listenForFailures = (): readonly string[] => {

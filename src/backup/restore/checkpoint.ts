@@ -6,7 +6,7 @@ import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { findEdgeBatch, walkBatches } from '../../model/batches/batch.ts'
-import { copyRecord, type DecodedRecord, decodeRecordFrom, decodeRecords } from '../../model/batches/records.ts'
+import { copyRecord, type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { decodeRecordsUpTo, hasRecordsAfter } from '../../model/batches/time-limit.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -16,6 +16,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import { type Instant, KIB } from '../../units.ts'
 import { splitByExpandedSize } from '../read/segment-parts.ts'
+import { decodeRecordInThread } from './repack-threads.ts'
 import {
   locateRecordInSegments,
   readStoredSegment,
@@ -133,7 +134,7 @@ export const readTargetRecord = async (
       )
     for (const batch of walkBatches(fetched.batches)) {
       if (batch.control || batch.lastOffset < offset) continue
-      const found = decodeRecordFrom(batch, offset)
+      const found = await decodeRecordInThread(batch, offset)
       if (found !== null) return found.offset === offset ? found : null
     }
     return null

@@ -1,12 +1,15 @@
-// The program of a worker thread that repacks batches. It answers null for a damaged batch. The main thread then
-// repeats the job, and so gets the error with its code.
+// The program of a worker thread that repacks batches, and decodes single records. It answers null for a damaged batch.
+// The main thread then repeats the job, and so gets the error with its code.
 import { on } from 'node:events'
 import { setImmediate } from 'node:timers/promises'
 import { parentPort } from 'node:worker_threads'
 import { KdrError } from '../../errors.ts'
-import { type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
+import { walkBatches } from '../../model/batches/batch.ts'
+import { copyRecord, decodeRecordFrom } from '../../model/batches/records.ts'
+import { estimateBatchExpansion, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
 import { freeChunk, toOwnMemory, viewAsBuffer } from '../../model/memory.ts'
 import { MIB } from '../../units.ts'
+import type { RepackThreadTask } from './repack-threads.ts'
 
 /**
  * Some results of native libraries are freed only by the garbage collector, which would let about 100 MiB of them pile
@@ -15,9 +18,8 @@ import { MIB } from '../../units.ts'
 const MAX_GARBAGE_BYTES = 4 * MIB
 let garbageBytes = 0
 
-const repack = (job: { readonly bytes: Uint8Array; readonly options: RepackOptions }): void => {
-  const bytes = viewAsBuffer(job.bytes)
-  const repacked = repackBatches(bytes, job.options)
+const repack = (bytes: Buffer, options: RepackOptions): void => {
+  const repacked = repackBatches(bytes, options)
   garbageBytes += repacked.expandedBytes
   freeChunk(bytes)
   const batches = repacked.batches.map((each) => ('batch' in each ? { ...each, batch: toOwnMemory(each.batch) } : each))
@@ -25,9 +27,20 @@ const repack = (job: { readonly bytes: Uint8Array; readonly options: RepackOptio
   parentPort?.postMessage({ ...repacked, batches }, moved)
 }
 
+const decodeRecord = (bytes: Buffer, offset: bigint): void => {
+  const [batch] = walkBatches(bytes)
+  const record = batch && decodeRecordFrom(batch, offset)
+  garbageBytes += estimateBatchExpansion(bytes, 0, bytes.length)
+  // A message would copy all of Node's pool, of which small buffers are a part.
+  parentPort?.postMessage(copyRecord(record, (field) => viewAsBuffer(toOwnMemory(field))))
+}
+
+const runJob = (job: RepackThreadTask & { readonly bytes: Uint8Array }): void =>
+  'offset' in job ? decodeRecord(viewAsBuffer(job.bytes), job.offset) : repack(viewAsBuffer(job.bytes), job.options)
+
 for await (const [job] of parentPort === null ? [] : on(parentPort, 'message')) {
   try {
-    repack(job)
+    runJob(job)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     parentPort?.postMessage(null)

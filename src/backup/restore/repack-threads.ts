@@ -1,12 +1,15 @@
 // Decides where batches are repacked. That is most of the work in a restore of small batches, so worker threads do it.
 // Starting a thread takes time and memory, so a small restore starts none, and neither does one that only copies.
+// After the load, the same threads decompress the batches whose records kdr compares with the backup.
 import { setImmediate } from 'node:timers/promises'
 import v8 from 'node:v8'
 import { Worker } from 'node:worker_threads'
+import type { BatchView } from '../../model/batches/batch.ts'
+import { copyRecord, type DecodedRecord, decodeRecordFrom } from '../../model/batches/records.ts'
 import { isCostlyToRepack, type Repacked, type RepackOptions, repackBatches } from '../../model/batches/repack.ts'
 import { viewAsBuffer } from '../../model/memory.ts'
 import { KIB, MIB } from '../../units.ts'
-import { countUsableCores, ThreadPool } from '../format/thread-pool.ts'
+import { countUsableCores, type PoolThread, ThreadPool } from '../format/thread-pool.ts'
 import { MIN_TRIAL_BYTES } from './forecast.ts'
 
 /**
@@ -54,6 +57,18 @@ const repackInMainThread = async (bytes: Buffer, options: RepackOptions): Promis
   return repacked
 }
 
+/** A thread either repacks batches, or decodes the record at an offset of one batch. */
+export type RepackThreadTask = { readonly options: RepackOptions } | { readonly offset: bigint }
+
+/** Returns null if the bytes are damaged or the thread has died. The main thread must then do the task itself. */
+const runInThread = <Result>(thread: PoolThread, bytes: Buffer, task: RepackThreadTask): Promise<Result | null> => {
+  // A message would copy all the memory of which the bytes are a part, unless that is shared.
+  const copy = bytes.buffer instanceof SharedArrayBuffer ? null : new Uint8Array(bytes)
+  return thread
+    .run<Result | null>({ ...task, bytes: copy ?? bytes }, copy === null ? [] : [copy.buffer])
+    .catch(() => null)
+}
+
 /** Does the same as `repackBatches`, in one of up to `threads` threads. `bytes` must not change until it has ended. */
 export const repackInThread = async (
   bytes: Buffer,
@@ -61,16 +76,27 @@ export const repackInThread = async (
   threads: number,
   pool = bundledPool,
 ): Promise<Repacked> => {
-  const inline = () => repackInMainThread(bytes, options)
   const thread = bytes.length > MAX_INLINE_BYTES && isCostlyToRepack(bytes, options) ? pool?.choose(threads) : null
-  if (!thread) return inline()
+  const repacked = thread && (await runInThread<Repacked>(thread, bytes, { options }))
+  if (!repacked) return repackInMainThread(bytes, options)
 
-  // A message would copy all the memory of which the bytes are a part, unless that is shared.
-  const copy = bytes.buffer instanceof SharedArrayBuffer ? null : new Uint8Array(bytes)
-  const job = thread.run<Repacked | null>({ bytes: copy ?? bytes, options }, copy === null ? [] : [copy.buffer])
-  const { batches, ...rest } = (await job.catch(inline)) ?? (await inline())
+  const { batches, ...rest } = repacked
   return {
     batches: batches.map((each) => ('batch' in each ? { ...each, batch: viewAsBuffer(each.batch) } : each)),
     ...rest,
   }
+}
+
+/**
+ * Does the same as `decodeRecordFrom`, in a thread if the load has started one. The batch's bytes must not change until
+ * it has ended.
+ */
+export const decodeRecordInThread = async (
+  batch: BatchView,
+  offset: bigint,
+  pool = bundledPool,
+): Promise<DecodedRecord | null> => {
+  const thread = batch.codec !== 0 && batch.bytes.length > MAX_INLINE_BYTES ? pool?.choose(0) : null
+  const record = thread && (await runInThread<DecodedRecord>(thread, batch.bytes, { offset }))
+  return record ? copyRecord(record, viewAsBuffer) : decodeRecordFrom(batch, offset)
 }

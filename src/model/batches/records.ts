@@ -246,10 +246,13 @@ export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
 }
 
 /** Copies a record, so that it stays valid after the memory of its batch is freed. */
-export const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
-  if (record === undefined) return null
-  const copyBytes = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
-  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: copyBytes(value) }))
+export const copyRecord = (
+  record: DecodedRecord | null | undefined,
+  copy = (bytes: Buffer): Buffer => Buffer.from(bytes),
+): DecodedRecord | null => {
+  if (record === undefined || record === null) return null
+  const copyBytes = (bytes: Buffer | null) => (bytes === null ? null : copy(bytes))
+  const headers = record.headers.map(({ key, value }) => ({ key: copy(key), value: copyBytes(value) }))
   return { ...record, key: copyBytes(record.key), value: copyBytes(record.value), headers }
 }
 

@@ -23,7 +23,7 @@ const SHAPES = [
   { name: 'lz4', ...small('lz4'), target: 0.7 },
   { name: 'snappy', ...small('snappy'), target: 0.7, limits: { restore: { most: 1.05 } } },
   { name: 'zstd', ...small('zstd'), target: 1 },
-  { name: 'gzip', ...small('gzip'), target: 1, limits: { forecast: { least: 0.45 } } },
+  { name: 'gzip', ...small('gzip'), target: 1 },
   { name: 'alternating', ...small('lz4', 'none'), target: 0.7, limits: { restore: { most: 1 } } },
   { name: 'transactional', ...small('lz4'), target: 0.7, mode: 'transactional' },
   { name: '200-partitions', ...small('lz4'), target: 0.7, partitions: 200, limits: { main: { most: 3.5 } } },
@@ -191,7 +191,7 @@ const listFigures = ({ target, limits = {} }) => [
   },
   { what: 'CPU of a restore for each GB ÷ usual records', pick: besideUsual('cpu') },
   { what: 'main thread for each GB ÷ usual records', most: target && 2, limit: limits.main, pick: besideUsual('main') },
-  { what: 'forecast ÷ time of the load', least: 0.67, most: 1.5, limit: limits.forecast, pick: besideForecast },
+  { what: 'forecast ÷ time of the load', least: 1, most: 1.5, limit: { least: 0.67 }, pick: besideForecast },
 ]
 
 /** These include the start of kdr, because a difference of two times varies by more than the target allows. */

@@ -19,6 +19,7 @@ import { KIB, MIB } from '../../units.ts'
 import type { BackupMetadata } from '../format/manifest.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
 import { computeAverageBatchBytes } from './batch-feed.ts'
+import { isRepackedInOneThread } from './repack-threads.ts'
 import { createBacklogFinder, estimateBacklogBatches } from './share-backlog.ts'
 import { readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
 
@@ -132,25 +133,32 @@ export const readBatchShapes = async (
 
 /**
  * The time of each part of a load, in units of the time that one byte of large, uncompressed records takes. The figures
- * are fitted to `npm run bench -- shapes`. `batch` and `repack` apply to repacked batches. `repack` and the broker's
- * `check` are for each uncompressed byte.
+ * are fitted to `npm run bench -- shapes`, and are meant to be a little too high. `batch` and `repack` apply to
+ * repacked batches, if two threads share them. `repack` and the broker's `check` are for each uncompressed byte.
+ *
+ * Journals and stores keep the weights of earlier releases. So a change here also changes the forecasts that are made
+ * from those loads.
  */
 const RECORD_COST = 80
 const UNCOMPRESSED_COSTS = { batch: 50, repack: 0, check: 0 }
 const CODEC_COSTS: Readonly<Record<number, typeof UNCOMPRESSED_COSTS>> = {
-  [CODEC_GZIP]: { batch: 250, repack: 1.7, check: 0.5 },
+  [CODEC_GZIP]: { batch: 400, repack: 2.8, check: 0.5 },
   [CODEC_SNAPPY]: { batch: 50, repack: 0.35, check: 0.15 },
   [CODEC_LZ4]: { batch: 60, repack: 0.45, check: 0.2 },
-  [CODEC_ZSTD]: { batch: 150, repack: 0.5, check: 0.25 },
+  [CODEC_ZSTD]: { batch: 320, repack: 1.1, check: 0.25 },
 }
 
 /** An estimate for a batch that needs a request of its own, in the same units: about 0.2 ms. */
 const BACKLOG_BATCH_COST = 25_000
 
-/** Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records. */
-export const computeLoadWeight = (shape: BatchShape): number => {
+/**
+ * Returns the weight of a shape: how many times as long its bytes take to load as large, uncompressed records.
+ * `loadBytes` is the size of the whole load, which decides how many threads repack it.
+ */
+export const computeLoadWeight = (shape: BatchShape, loadBytes: number): number => {
   const { bytes, batches, records, backlogBatches, codec, expansion, isRepacked } = shape
   const costs = CODEC_COSTS[codec] ?? UNCOMPRESSED_COSTS
-  const repacking = isRepacked ? (batches * costs.batch) / bytes + expansion * costs.repack : 0
+  const inTwoThreads = isRepacked ? (batches * costs.batch) / bytes + expansion * costs.repack : 0
+  const repacking = isRepackedInOneThread(loadBytes) ? 2 * inTwoThreads : inTwoThreads
   return 1 + (records * RECORD_COST + backlogBatches * BACKLOG_BATCH_COST) / bytes + expansion * costs.check + repacking
 }

@@ -44,17 +44,19 @@ const sumRestoreWork = (
   shapes: RestoreCostInput['shapes'],
 ): RestoreWork => {
   const sumBytes = (some: readonly PartitionCost[]): number => Math.round(sumBy(some, ({ bytes }) => bytes))
+  const loadBytes = sumBytes(costs)
   const topics = [...groupBy(costs, ({ topic }) => topic)].map(([topic, own]) => {
     const shape = shapes?.get(topic)
-    return { topic, bytes: sumBytes(own), weight: shape === undefined ? 1 : roundWeight(computeLoadWeight(shape)) }
+    const weight = shape === undefined ? 1 : roundWeight(computeLoadWeight(shape, loadBytes))
+    return { topic, bytes: sumBytes(own), weight }
   })
   const weightedBytes = sumBy(topics, ({ bytes, weight }) => bytes * weight)
   return {
-    bytes: sumBytes(costs),
-    weight: weightedBytes === 0 ? 1 : roundWeight(weightedBytes / sumBytes(costs)),
+    bytes: loadBytes,
+    weight: weightedBytes === 0 ? 1 : roundWeight(weightedBytes / loadBytes),
     isWeightGuessed: topics.some(({ topic }) => shapes?.get(topic)?.isGuessed),
     filledOffsets: sumBy(costs, ({ filledOffsets }) => filledOffsets),
-    expiredBytes: Math.min(expiredBytes, sumBytes(costs)),
+    expiredBytes: Math.min(expiredBytes, loadBytes),
     largestTopics: topics.sort((a, b) => b.bytes - a.bytes),
   }
 }

@@ -66,6 +66,18 @@ const SIMILAR_WEIGHT_FACTOR = 1.5
 const hasSimilarWeight = (work: RestoreWork, { weight }: Pick<MeasuredLoad, 'weight'>): boolean =>
   !weight || Math.max(weight / work.weight, work.weight / weight) <= SIMILAR_WEIGHT_FACTOR
 
+/** The weights of heavy batches are rather too high than too low, by about this factor. */
+const WEIGHT_MARGIN = 1.5
+
+/**
+ * Returns how many times as fast the work loads as the measured load did. Weights that are too high would make the
+ * forecast for lighter batches too short, so kdr takes their margin out.
+ */
+const computeRateFactor = (work: RestoreWork, load: MeasuredLoad): number => {
+  const ratio = (load.weight ?? work.weight) / work.weight
+  return ratio > SIMILAR_WEIGHT_FACTOR ? ratio / WEIGHT_MARGIN : ratio
+}
+
 /** Returns the items that pass the test, or all if none does. */
 const prefer = <T>(items: readonly T[], test: (item: T) => boolean): readonly T[] =>
   items.some(test) ? items.filter(test) : items
@@ -107,8 +119,8 @@ export const forecastRestore = (
     prefer(withSameWorkers, ({ weight }) => weight !== null),
     (load) => hasSimilarWeight(work, load),
   )
-  const weightRatio = (measured?.weight ?? work.weight) / work.weight
-  const unlimitedRate = measured && (measured.bytes / measured.seconds) * (workers / measured.workers) * weightRatio
+  const unlimitedRate =
+    measured && (measured.bytes / measured.seconds) * (workers / measured.workers) * computeRateFactor(work, measured)
   // --rate limits each process of a restore with --shard separately, but all pods of --in-cluster together.
   const limit = (settings?.bytesPerSecond ?? Number.POSITIVE_INFINITY) * (settings?.shards ?? 1)
   const bytesPerSecond = unlimitedRate && Math.min(unlimitedRate, limit)

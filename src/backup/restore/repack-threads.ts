@@ -33,6 +33,9 @@ export const countRepackThreads = (loadBytes: number, cores = countUsableCores()
   return Math.min(MAX_THREADS, cores, Math.max(1, Math.floor(loadBytes / BYTES_PER_THREAD)))
 }
 
+/** Tells whether a load is so small that one thread repacks all its batches, however many cores there are. */
+export const isRepackedInOneThread = (loadBytes: number): boolean => countRepackThreads(loadBytes, MAX_THREADS) <= 1
+
 export const openRepackPool = (file: URL): ThreadPool =>
   new ThreadPool(() => {
     // The thread collects its garbage itself. Its own options cannot have a flag of V8.

@@ -62,9 +62,16 @@ const SHAPE = {
 it.each([{ batches: 2 }, { records: 4 }, { backlogBatches: 1 }, { codec: CODEC_GZIP }, { expansion: 3 }])(
   'weighs the same bytes more with %o',
   (change) => {
-    expect(computeLoadWeight({ ...SHAPE, ...change })).toBeGreaterThan(computeLoadWeight(SHAPE))
+    expect(computeLoadWeight({ ...SHAPE, ...change }, 1e9)).toBeGreaterThan(computeLoadWeight(SHAPE, 1e9))
   },
 )
+
+it('weighs repacked batches more in a load that gets only one thread', () => {
+  expect(computeLoadWeight(SHAPE, 249e6)).toBeGreaterThan(computeLoadWeight(SHAPE, 250e6))
+  expect(computeLoadWeight(SHAPE, 250e6)).toBe(computeLoadWeight(SHAPE, 1e12))
+  const unchanged = { ...SHAPE, isRepacked: false }
+  expect(computeLoadWeight(unchanged, 249e6)).toBe(computeLoadWeight(unchanged, 1e12))
+})
 
 it.each([
   [{}, 1e12, 4],

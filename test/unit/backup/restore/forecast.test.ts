@@ -55,6 +55,10 @@ it('converts the rate of a trial with other batches, and prefers a trial with si
   expect(forecastRestore(work, [TRIAL], null).seconds).toBe(50_000)
 })
 
+it('errs on the long side when it converts the rate of a trial with heavier batches', () => {
+  expect(forecastRestore({ ...WORK, filledOffsets: 0 }, [{ ...TRIAL, weight: 6 }], null).seconds).toBe(12_500)
+})
+
 it("kdr does not forecast a restore's duration from a very small past restore, and suggests a larger trial restore", () => {
   const forecast = forecastRestore(WORK, [{ ...TRIAL, bytes: 60_000 }], null)
   expect(forecast.seconds).toBeNull()

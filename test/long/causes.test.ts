@@ -128,9 +128,6 @@ describe.skipIf(explainNoFirewall() !== null)(
       await firewall.isolate(getBroker(controllerId))
       await writeRecords()
 
-      const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
-      expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
-
       // kdr must ask the controller even if it was only given the address of another broker.
       const [other = ''] = getBroker((controllerId % 3) + 1).listeners
       const { dial } = lab.clients.platform
@@ -142,9 +139,15 @@ describe.skipIf(explainNoFirewall() !== null)(
         requestTimeout: 30_000,
       })
       onTestFinished(() => client.close())
-      const { partitions } = await readMetadataView(client, newDeadline())
-      const led = [...partitions.rows()].find(({ topic, leader }) => topic === 'pay' && leader === controllerId)
-      expect(led?.isr).toEqual([controllerId])
+      const readIsr = async () => {
+        const { partitions } = await readMetadataView(client, newDeadline())
+        return [...partitions.rows()].find(({ topic, leader }) => topic === 'pay' && leader === controllerId)?.isr
+      }
+      // The leader may drop its followers one by one. A single stalled link does not show which end is cut off.
+      await expect.poll(readIsr, { interval: seconds(2), timeout: minutes(3) }).toEqual([controllerId])
+
+      const diagnosis = await waitForDiagnosis(/The likely cause is the network/)
+      expect(diagnosis.instead).toContain(`check the network between broker ${controllerId} and`)
 
       await firewall.remove()
       await waitForDiagnosis(/every ISR is complete/)

@@ -83,7 +83,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
     const highestLost = Math.max(highestLostId, assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
     const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent })
-    return { ...merge, ...sample, topic, live: liveRecords, saved }
+    return { ...merge, ...sample, isIncomplete, topic, live: liveRecords, saved }
   }
 }
 
@@ -116,13 +116,14 @@ const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaRepla
       const merge = await compare(world, false)
       if (merge === null || merge.records.length === 0) return NOTHING_MISSING
       // `moves` has the versions that were registered since the loss, and that must make room for restored ones.
-      const { topic, records, restored, moves, nextId } = merge
+      const { topic, records, restored, moves, nextId, isIncomplete } = merge
       const changes = compact([
         restored.length > 0 && `these versions come back: ${joinTruncatedBy(restored, describeSchemaVersion, 3)}`,
         ...moves.map(
           ({ from, to }) => `${describeSchemaVersion(from)} keeps its id, and becomes version ${to.version}`,
         ),
         nextId !== null && 'new schemas get ids above every id that kdr has seen in use',
+        isIncomplete && 'kdr could not read every topic, so records may use ids that it has not seen',
       ])
       return { target: { topic, records: records.length, changes } }
     },

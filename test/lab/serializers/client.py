@@ -4,6 +4,7 @@ client.py BOOTSTRAP REGISTRY write TOPIC:KIND:FIELD...   one record {FIELD: "x-T
 client.py BOOTSTRAP REGISTRY read TOPIC:KIND...          prints {topic: [record, or null if it does not decode]}
 """
 import json
+import os
 import sys
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -14,6 +15,9 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 
 bootstrap, url, action, *items = sys.argv[1:]
 registry = SchemaRegistryClient({"url": url})
+# librdkafka can abort while it destroys a short-lived client. So every client is kept, and the program ends without
+# destroying any. They join no group, and have nothing left to send.
+clients = []
 
 
 def write(topic, kind, field):
@@ -25,6 +29,7 @@ def write(topic, kind, field):
     value = serialize({field: f"x-{topic}"}, SerializationContext(topic, MessageField.VALUE))
     errors = []
     producer = Producer({"bootstrap.servers": bootstrap})
+    clients.append(producer)
     # As Java's LongSerializer writes it: this key only looks as if it had a schema id.
     producer.produce(topic, value, (5_000_000_000).to_bytes(8, "big"), 0, on_delivery=lambda error, _: errors.append(error))
     producer.flush(60)
@@ -34,6 +39,7 @@ def write(topic, kind, field):
 def read(topic, kind):
     deserialize = AvroDeserializer(registry) if kind == "avro" else JSONDeserializer(None, schema_registry_client=registry)
     consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader", "enable.auto.commit": False})
+    clients.append(consumer)
     start, end = consumer.get_watermark_offsets(TopicPartition(topic, 0), 60)
     consumer.assign([TopicPartition(topic, 0, start)])
     for _ in range(start, end):
@@ -43,8 +49,8 @@ def read(topic, kind):
         except Exception as error:
             print(topic, error, file=sys.stderr)
             yield None
-    consumer.close()
 
 
 rows = [item.split(":") for item in items]
-print(json.dumps({row[0]: write(*row) if action == "write" else list(read(*row)) for row in rows}))
+print(json.dumps({row[0]: write(*row) if action == "write" else list(read(*row)) for row in rows}), flush=True)
+os._exit(0)

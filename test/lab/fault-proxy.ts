@@ -41,7 +41,10 @@ const forwardRequest = (
 ): void => {
   const { method, url, headers } = incoming
   // Keep the original Host header: it is part of the signature.
-  const outgoing = request({ host: target.hostname, port: target.port, method, path: url, headers }, (response) => {
+  const options = { host: target.hostname, port: target.port, method, path: url, headers }
+  // Each request has its own connection. MinIO closes one after a refused write, and the next request on it would fail
+  // although no test has asked for that fault.
+  const outgoing = request({ ...options, agent: false }, (response) => {
     if (fault?.kind === 'lose-answer') {
       response.resume().on('end', () => incoming.socket.destroy())
       return

@@ -37,9 +37,11 @@ const withHungLeader = async (act: (leader: string) => Promise<void>) => {
   const [leader = ''] = [...answers].find(([, answer]) => answer.known && answer.value.includes('Mode: leader')) ?? []
   const node = state.nodes.find((each) => each.listeners.includes(leader))
   const running = node === undefined ? null : await readNodeProcess(node)
-  if (running === null) throw new Error('no leader runs')
+  if (node === undefined || running === null) throw new Error('no leader runs')
   process.kill(running.pid, 'SIGSTOP')
   try {
+    // The kernel accepts the signal before every thread has stopped: until then, the server may still answer.
+    await waitUntil('the leader has stopped', async () => (await readNodeProcess(node))?.paused === true)
     await act(leader)
   } finally {
     process.kill(running.pid, 'SIGCONT')

@@ -68,6 +68,7 @@ export default defineConfig({
           ...inProcess,
           exclude: [...RELOADING_FILES, RELEASED_SIMULATIONS],
           testTimeout: 60_000,
+          hookTimeout: 60_000,
           setupFiles: [MATCHERS, 'test/helpers/property-seed.ts'],
         },
       ),

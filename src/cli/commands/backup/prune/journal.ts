@@ -33,8 +33,8 @@ import {
 
 const PRUNE_GATE_REF = { step: 'prune', key: 'prune' } as const
 
-/** Returns a hash of all deletions that a prune plans, to tell whether a second plan is the same. */
-export const computePruneDigest = (plan: PrunePlan): string =>
+/** Returns a hash of all deletions that a prune plans. */
+const computePruneDigest = (plan: PrunePlan): string =>
   createHash('sha256')
     .update(JSON.stringify(listBackupRemovals(plan)))
     .digest('hex')

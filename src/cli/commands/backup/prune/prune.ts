@@ -28,7 +28,7 @@ import { type ChosenStore, chooseStoreWithoutCluster, withStore } from '../../..
 import { openLocalState } from '../../../wiring/world.ts'
 import { KEEP_FLAGS } from '../flags.ts'
 import { createInUseLister } from './in-use.ts'
-import { computePruneDigest, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
+import { openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
 
 export const spec = defineCommand({
   flags: {
@@ -252,18 +252,30 @@ const askPruneApproval = async (
   return prompter.approver.ask(gate, interruption.signal)
 }
 
-/** Locks the store against new backups, checks that the approved plan is still valid, and then deletes. */
-const removePlanned = async (task: PruneTask, approved: PrunePlan, journal: PruneJournal): Promise<PruneResult> => {
+/**
+ * Returns whether an approval covers a later plan. That plan may delete less, because kdr protect also deletes. It may
+ * not delete another file, or the last copy of another topic.
+ */
+const isCoveredByApproval = (current: PrunePlan, approved: PrunePlan): boolean => {
+  const listConsequences = (plan: PrunePlan) =>
+    [...listBackupRemovals(plan), ...listTopicsLosingLastCopy(plan)].map((each) => JSON.stringify(each))
+  const covered = new Set(listConsequences(approved))
+  return listConsequences(current).every((each) => covered.has(each))
+}
+
+/** Locks the store against new backups, plans again, and deletes if the approval covers that plan. */
+const removePlanned = async (task: PruneTask, approved: PrunePlan, journal: PruneJournal) => {
   const { localState, store, signal } = task
   return withDeletionLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async (lockedStore) => {
     const currentPlan = await makePrunePlan(task)
-    if (computePruneDigest(currentPlan) !== computePruneDigest(approved))
+    if (!isCoveredByApproval(currentPlan, approved))
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
         code: 'plan-outdated',
         exit: 'refused',
         hint: advise`kdr deleted nothing; run ${kdr('backup', 'prune')} again`,
       })
-    return removeBackups(lockedStore, listBackupRemovals(currentPlan), journal.record, signal)
+    const pruned = await removeBackups(lockedStore, listBackupRemovals(currentPlan), journal.record, signal)
+    return { currentPlan, pruned }
   })
 }
 
@@ -288,10 +300,10 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
       terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'),
     )
 
-    const pruned = await removePlanned(task, plan, journal)
-    const { exit, why } = summarisePrune(plan, pruned, SIGNAL_EXITS[interruption.cause() ?? 'SIGINT'])
+    const { currentPlan, pruned } = await removePlanned(task, plan, journal)
+    const { exit, why } = summarisePrune(currentPlan, pruned, SIGNAL_EXITS[interruption.cause() ?? 'SIGINT'])
     journal.finish(exit, why)
-    if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, journal.id, pruned))
+    if (terminal.format === 'json') terminal.json(toPruneJson(currentPlan, store.location, journal.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
     if (pruned.stopped)
       terminal.err(

@@ -4,7 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, rmSync, utimesSync, writeFileSync
 import { join } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { generateX25519Identity, identityToRecipient } from 'age-encryption'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
 import { createArchiveEncrypter } from '../../../../../src/backup/format/encryption.ts'
 import { BACKUP_STORE_LOCK_KEY } from '../../../../../src/backup/write/store-lock.ts'
@@ -425,6 +425,36 @@ describe('kdr backup prune', () => {
     })
     const { document } = await json(...granted(), '--forget-topic', 'old')
     expect(document).toMatchObject({ forget: [{ topic: 'old', cluster: 'cluster', copies: 1, going: 1, last: true }] })
+  })
+
+  /** Holds the store as kdr protect does while it deletes, and changes it once the prune has made its plan. */
+  const pruneWhile = async (change: () => unknown) => {
+    const lease = await store().lease(BACKUP_STORE_LOCK_KEY, 'kdr protect', 60_000, NO_ABORT)
+    const pruning = json(...granted())
+    const listRuns = async () => JSON.parse((await kdr(['runs', 'list', '--output', 'json'])).out).runs
+    await vi.waitFor(async () => expect(await listRuns()).toHaveLength(1), { timeout: 30_000 })
+    await change()
+    await lease.release()
+    return pruning
+  }
+
+  it('deletes the rest of its plan if kdr protect has deleted a part of it meanwhile', async () => {
+    const files = [`${INCREMENTAL}.manifest.json`, `${INCREMENTAL}.tar.gz`]
+    expect(await pruneWhile(() => store().remove(files, NO_ABORT))).toMatchObject({
+      code: 0,
+      document: { delete: [{ name: FULL }], deleted: [FULL], left: [] },
+    })
+    expect(names()).toEqual([`${LATER}.manifest.json`])
+  })
+
+  it('deletes nothing and exits with 5 if its plan has gained a deletion that nobody has approved', async () => {
+    const chain = { id: 'newest', sequence: 0, parent: null }
+    const newest = { name: 'full_backup_20261125_000000', chain, date: '2026-11-25T00:00:00Z', start: 20n }
+    expect(await pruneWhile(() => writeSampleArchive({ store: store(), ...newest }))).toMatchObject({
+      code: 5,
+      document: { message: expect.stringContaining('has changed since kdr showed the plan') },
+    })
+    expect(names()).toHaveLength(4)
   })
 
   it('deletes nothing and exits with 8 while a backup is running', async () => {

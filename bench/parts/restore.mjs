@@ -19,7 +19,8 @@ const besideBackup = async (machine, lab, topics, rounds, theirs) => {
   const versions = withBaseline(machine, (version, name) =>
     alone(name, (prefix) => restoreLatest(version, store, prefix)),
   )
-  return inTurn(rounds, { ...versions, theirs: alone('theirs', theirs) }, { warm: 0 })
+  // The first restore meets cold brokers. Beside a baseline, it would always count against the version that begins.
+  return inTurn(rounds, { ...versions, theirs: alone('theirs', theirs) }, { warm: machine.baseline ? 1 : 0 })
 }
 
 const small = (rounds) => ({

@@ -70,6 +70,13 @@ export const selectMedianPair = (pairs) =>
 
 const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map(([name, value]) => [name, map(value)]))
 
+/** A run inherits the brokers' work for the one before it. So kdr and its baseline swap places in every other round. */
+const orderRuns = (names, round) => {
+  const swapped = { ours: 'baseline', baseline: 'ours' }
+  const swaps = round % 2 === 0 && names.includes('ours') && names.includes('baseline')
+  return swaps ? names.map((name) => swapped[name] ?? name) : names
+}
+
 /**
  * The median figures of what runs in turn, under the same names: `runs` has functions that resolve to a
  * measurement, given the number of the round. `warm`: how many rounds before the first do not count.
@@ -77,8 +84,8 @@ const mapValues = (object, map) => Object.fromEntries(Object.entries(object).map
 export const measureInTurn = async (rounds, runs, warm = 0) => {
   const measured = mapValues(runs, () => [])
   for (let round = 1 - warm; round <= rounds; round += 1)
-    for (const [name, run] of Object.entries(runs)) {
-      const used = await run(round)
+    for (const name of orderRuns(Object.keys(runs), round)) {
+      const used = await runs[name](round)
       if (round > 0) measured[name].push(used)
     }
   return mapValues(measured, (all) =>

@@ -303,6 +303,11 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
     const { currentPlan, pruned } = await removePlanned(task, plan, journal)
     const { exit, why } = summarisePrune(currentPlan, pruned, SIGNAL_EXITS[interruption.cause() ?? 'SIGINT'])
     journal.finish(exit, why)
+    if (terminal.format === 'text' && listBackupRemovals(currentPlan).length < listBackupRemovals(plan).length)
+      printLines(terminal, [
+        'The store has changed meanwhile, so kdr has followed this smaller plan:',
+        ...formatPrunePlan(spellCommands(currentPlan, terminal.selection), terminal.columns),
+      ])
     if (terminal.format === 'json') terminal.json(toPruneJson(currentPlan, store.location, journal.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
     if (pruned.stopped)

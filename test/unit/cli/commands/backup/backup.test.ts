@@ -428,9 +428,9 @@ describe('kdr backup prune', () => {
   })
 
   /** Holds the store as kdr protect does while it deletes, and changes it once the prune has made its plan. */
-  const pruneWhile = async (change: () => unknown) => {
+  const pruneWhile = async (change: () => unknown, prune = (): Promise<unknown> => json(...granted())) => {
     const lease = await store().lease(BACKUP_STORE_LOCK_KEY, 'kdr protect', 60_000, NO_ABORT)
-    const pruning = json(...granted())
+    const pruning = prune()
     const listRuns = async () => JSON.parse((await kdr(['runs', 'list', '--output', 'json'])).out).runs
     await vi.waitFor(async () => expect(await listRuns()).toHaveLength(1), { timeout: 30_000 })
     await change()
@@ -445,6 +445,15 @@ describe('kdr backup prune', () => {
       document: { delete: [{ name: FULL }], deleted: [FULL], left: [] },
     })
     expect(names()).toEqual([`${LATER}.manifest.json`])
+  })
+
+  it('shows the smaller plan that it has followed', async () => {
+    const files = [`${INCREMENTAL}.manifest.json`, `${INCREMENTAL}.tar.gz`]
+    const result = await pruneWhile(
+      () => store().remove(files, NO_ABORT),
+      () => kdr(['backup', ...granted()]),
+    )
+    expect(result).toMatchObject({ code: 0, out: expect.stringContaining(`this smaller plan:\ndelete ${FULL}, `) })
   })
 
   it('deletes nothing and exits with 5 if its plan has gained a deletion that nobody has approved', async () => {

@@ -49,6 +49,8 @@ export interface PruneJournal {
     readonly by: 'operator' | 'grant' | 'drill'
     readonly answer: string
   }): void
+  /** Takes the plan that kdr follows, which may be smaller than the approved one. An error counts its deletions. */
+  replanned(plan: PrunePlan): void
   /** Writes each deletion to the journal, before and after it happens. */
   readonly record: RemovalJournal
   finish(exit: ExitName, why: string): void
@@ -92,7 +94,7 @@ export const summarisePrune = (
 /** The deletions so far. An error message reports them, so that the operator knows which backups are gone. */
 interface PruneProgress {
   /** The number of planned deletions. `gone` counts those that are done. */
-  readonly of: number
+  of: number
   gone: number
   /** The backup whose deletion has begun, with an unknown result. */
   open: string | null
@@ -160,6 +162,9 @@ export const openPruneJournal = (
     id,
     asked: (gate) => void journal.record({ type: 'gate.asked', ...PRUNE_GATE_REF, gate }),
     answered: (answer) => void journal.record({ type: 'gate.answered', ...PRUNE_GATE_REF, ...answer }),
+    replanned: (current) => {
+      progress.of = listBackupRemovals(current).length
+    },
     record: {
       recordIntent: ({ name, objects }) => {
         deletion = journal.beginDeletion(name, name, objects)

@@ -274,6 +274,7 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, journal: Prun
         exit: 'refused',
         hint: advise`kdr deleted nothing; run ${kdr('backup', 'prune')} again`,
       })
+    journal.replanned(currentPlan)
     const pruned = await removeBackups(lockedStore, listBackupRemovals(currentPlan), journal.record, signal)
     return { currentPlan, pruned }
   })

@@ -466,6 +466,30 @@ describe('kdr backup prune', () => {
     expect(names()).toHaveLength(4)
   })
 
+  it('deletes nothing and exits with 5 if an approved deletion has become the last copy of a topic', async () => {
+    const [older, newer] = ['full_backup_20200101_000000', 'full_backup_20261125_000000']
+    const writeCopy = (name: string, date: string, start: bigint) =>
+      writeSampleArchive({
+        store: store(),
+        name,
+        topic: 'old',
+        chain: { id: name, sequence: 0, parent: null },
+        date,
+        start,
+      })
+    await writeCopy(older, '2020-01-01T00:00:00Z', 0n)
+    await writeCopy(newer, '2026-11-25T00:00:00Z', 20n)
+    const result = await pruneWhile(
+      () => store().remove([`${newer}.manifest.json`, `${newer}.tar.gz`], NO_ABORT),
+      () => json(...granted(), '--forget-topic', 'old'),
+    )
+    expect(result).toMatchObject({
+      code: 5,
+      document: { message: expect.stringContaining('has changed since kdr showed the plan') },
+    })
+    expect(names()).toContain(`${older}.manifest.json`)
+  })
+
   it('deletes nothing and exits with 8 while a backup is running', async () => {
     const held = await store().lock(BACKUP_STORE_LOCK_KEY, 'backup create by ann', NO_ABORT)
     expect(await json(...granted())).toMatchObject({ code: 8 })

@@ -89,6 +89,14 @@ describe('a prune of backups that does not finish', () => {
     expect(lines().at(-1)).toMatchObject({ type: 'run.finished', outcome: 'failed', exitCode: 1 })
   })
 
+  it('does not count as left what another command has deleted since the approval', async () => {
+    const { store, plan, run } = await stage()
+    const smaller = { ...plan, chains: plan.chains.filter(({ name }) => name !== C) }
+    run.replanned(smaller)
+    const error = await thrownBy(removeBackups(failing(store, B), listBackupRemovals(smaller), run.record, NO_ABORT))
+    expect(run.failed(error)).toMatchObject({ message: expect.stringContaining('1 of 2 deletions made, 1 left') })
+  })
+
   it('passes on an error unchanged if it occurs before the first deletion', async () => {
     const { run } = await stage()
     const refused = new KdrError('the store changed', { code: 'plan-outdated', exit: 'refused' })

@@ -20,6 +20,7 @@ interface World {
   readonly openFor?: number
   readonly coordinator?: { readonly state: string; readonly partitions?: readonly string[] }
   readonly authorizer?: string
+  readonly mayDescribeAll?: boolean
   readonly lastTimestamp?: number
   /** transaction.max.timeout.ms; 15 min when left out. */
   readonly longest?: string
@@ -30,6 +31,7 @@ const reader = ({
   openFor = 9,
   coordinator,
   authorizer = '',
+  mayDescribeAll = false,
   lastTimestamp = SURVEY_TIME,
   longest = '900000',
 }: World): { kafka: KafkaReader; asked: (readonly TopicPartition[])[] } => {
@@ -52,6 +54,7 @@ const reader = ({
     },
     transactions: async () =>
       coordinator === undefined ? [] : [{ transactionalId: 'shop', producerId: 7n, ...coordinator }],
+    mayDescribeAllTransactions: async () => mayDescribeAll,
     configs: async () => {
       const values = new Map([
         ['authorizer.class.name', authorizer],
@@ -102,6 +105,11 @@ describe('an open transaction', () => {
 
   it('is looked for only in partitions whose last stable offset is behind', async () => {
     expect((await look({})).asked[0]).toEqual([expect.objectContaining({ topic: 'orders', partition: 3 })])
+  })
+
+  it('is known to hang if no coordinator knows it, and the authorizer hides no transaction from kdr', async () => {
+    const world = { authorizer: 'org.apache.kafka.metadata.authorizer.StandardAuthorizer', mayDescribeAll: true }
+    expect((await look(world)).found).toMatchObject([{ hangs: true }])
   })
 
   it('cannot be judged as hanging or not if ACLs may hide its coordinator from kdr, however old its records are', async () => {

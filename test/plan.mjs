@@ -1,5 +1,5 @@
 // Which tests each command runs, by the table in test/schedule.mjs. A tier is one call of vitest: its files, what it
-// needs of the machine, and its minutes on two cores.
+// needs of the machine, and its minutes on two fast cores.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
@@ -48,9 +48,9 @@ const defineTiers = (tiers) =>
 
 const USUAL = defineTiers({
   // Many unit tests wait for a process or a timer, which leaves room for a third worker.
-  unit: { minutes: 3, workers: 3 },
-  simulated: { minutes: 3, workers: 2 },
-  drill: { minutes: 2, workers: 1, ...NEEDS_KAFKA },
+  unit: { minutes: 1, workers: 3 },
+  simulated: { minutes: 2, workers: 2 },
+  drill: { minutes: 1, workers: 1, ...NEEDS_KAFKA },
 })
 
 /** The drill runs beside the simulated tests, whose virtual time a busy machine does not change. */
@@ -63,15 +63,15 @@ const USUAL_STAGE = [[USUAL.simulated, USUAL.unit], [USUAL.drill]]
 const FAST_NODE = '24'
 
 const CI = defineTiers({
-  slow: { minutes: 22, workers: 2, nodeVersion: FAST_NODE },
-  bundle: { minutes: 7, workers: 1 },
+  slow: { minutes: 10, workers: 2, nodeVersion: FAST_NODE },
+  bundle: { minutes: 4, workers: 1 },
   // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
-  real: { minutes: 11, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
+  real: { minutes: 4, workers: 2, raisesPriority: true, nodeVersion: FAST_NODE, ...NEEDS_KAFKA },
   hosts: { minutes: 3, workers: 1, ...HOSTS },
   pages: { minutes: 1, workers: 1, ...NEEDS_CHROMIUM },
   docker: { minutes: 2, workers: 1, ...DOCKER },
   contract: { minutes: 3, workers: 1, ...NEEDS_KAFKA },
-  kubernetes: { minutes: 9, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
+  kubernetes: { minutes: 6, workers: 1, nodeVersion: FAST_NODE, ...KUBERNETES },
 })
 
 /** Stages run one after the other, and the lanes of a stage side by side. Two cores carry three labs at most. */
@@ -281,7 +281,7 @@ export const announcePlan = async ({ stages, background = [], leftOut = [], env 
   )
   const runnable = chosen.filter((_, at) => obstacles[at] === null)
   // The minutes of a tier are those of its samples.
-  const time = env ? 'with all their cases' : `about ${estimateMinutes(stages, runnable)} min on two cores`
+  const time = env ? 'with all their cases' : `about ${estimateMinutes(stages, runnable)} min on two fast cores`
   console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; ${time}`)
   for (const [at, { name }] of chosen.entries())
     if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)

@@ -49,7 +49,7 @@ export interface PruneJournal {
     readonly by: 'operator' | 'grant' | 'drill'
     readonly answer: string
   }): void
-  /** Takes the plan that kdr follows, which may be smaller than the approved one. An error counts its deletions. */
+  /** Makes an error count the deletions of this plan, which may be smaller than the approved one. */
   replanned(plan: PrunePlan): void
   /** Writes each deletion to the journal, before and after it happens. */
   readonly record: RemovalJournal

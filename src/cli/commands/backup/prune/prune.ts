@@ -2,6 +2,11 @@
 //
 // The command first prints its plan: what it keeps and deletes, and why. The operator then approves the plan by typing
 // the name of the backup store, or with --allow delete --confirm.
+import {
+  isCoveredByApproval,
+  listChainsBeforeOpenReset,
+  listTopicsLosingLastCopy,
+} from '../../../../backup/prune/approval.ts'
 import { describeOverdueChain } from '../../../../backup/prune/overdue.ts'
 import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
 import { planStorePrune } from '../../../../backup/prune/plan-store.ts'
@@ -64,9 +69,6 @@ const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {
   return `kdr deletes ${going} of its ${copies} copies and keeps ${copies - going} for other reasons`
 }
 
-const listTopicsLosingLastCopy = ({ forgotten }: PrunePlan): readonly string[] =>
-  forgotten.filter(({ copies, going }) => copies === going).map(({ topic }) => topic)
-
 const REPLACED_REASON = 'replaced by a merged archive, which kdr has verified'
 
 const formatReplaced = (replaced: PrunePlan['replaced']): string =>
@@ -125,9 +127,8 @@ const buildPruneGate = (plan: PrunePlan, storeLocation: string): AskedGate => ({
     `delete ${formatDeletions(plan)}, from ${storeLocation} (delete)`,
     listTopicsLosingLastCopy(plan).length > 0 &&
       `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
-    ...plan.chains.map(
-      ({ name, isOpenReset }) =>
-        isOpenReset && `a reset is still open: this deletes ${name}, which has the data that the cluster has lost`,
+    ...listChainsBeforeOpenReset(plan).map(
+      (name) => `a reset is still open: this deletes ${name}, which has the data that the cluster has lost`,
     ),
   ]),
   ...toGateFields(requireEffect('delete', storeLocation)),
@@ -250,17 +251,6 @@ const askPruneApproval = async (
     host: process,
   })
   return prompter.approver.ask(gate, interruption.signal)
-}
-
-/**
- * Returns whether an approval covers a later plan. That plan may delete less, because kdr protect also deletes. It may
- * not delete another file, or the last copy of another topic.
- */
-const isCoveredByApproval = (current: PrunePlan, approved: PrunePlan): boolean => {
-  const listConsequences = (plan: PrunePlan) =>
-    [...listBackupRemovals(plan), ...listTopicsLosingLastCopy(plan)].map((each) => JSON.stringify(each))
-  const covered = new Set(listConsequences(approved))
-  return listConsequences(current).every((each) => covered.has(each))
 }
 
 /** Locks the store against new backups, plans again, and deletes if the approval covers that plan. */

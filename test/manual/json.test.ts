@@ -33,6 +33,7 @@ describe('docs/reference/json.md', () => {
   /** The events whose fields are listed in a section, because they do not fit into a row of the table. */
   const sectionByEvent: Readonly<Record<string, string>> = {
     'run.started': 'The event `run.started`',
+    'gate.asked': 'The event `gate.asked`',
     'run.finished': '`--output ndjson`',
   }
   const events = readFileSync(path.join(PROJECT_ROOT, 'src', 'engine', 'events.ts'), 'utf8')

@@ -84,16 +84,14 @@ it.each(typed)(
 )
 
 /** By command: its flags, long and short, without their values. */
-const releasedFlags = (['7d68559', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0'] as const).flatMap(
-  (release) => {
-    const samples = unpackReleasedSamples(release)
-    const flags: Record<string, readonly string[]> = JSON.parse(
-      readFileSync(join(samples.folder, 'flags.json'), 'utf8'),
-    )
-    samples.remove()
-    return Object.entries(flags).map(([name, each]) => [name, release, each] as const)
-  },
-)
+const releasedFlags = (
+  ['7d68559', '0.2.0', '0.3.0', '0.4.0', '0.5.0', '0.6.0', '0.7.0', '0.8.0', '0.9.0'] as const
+).flatMap((release) => {
+  const samples = unpackReleasedSamples(release)
+  const flags: Record<string, readonly string[]> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
+  samples.remove()
+  return Object.entries(flags).map(([name, each]) => [name, release, each] as const)
+})
 
 const SHORT: Readonly<Record<string, string>> = {
   '-V': '--version',

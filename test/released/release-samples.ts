@@ -25,6 +25,7 @@ const SAMPLE_FOLDERS = {
   '0.7.0-new-formats': '0.7.0',
   '0.8.0': 'b738e50',
   '0.8.0-new-formats': '0.8.0',
+  '0.9.0': '4573b94',
   '0.9.0-new-formats': '0.9.0',
 } as const
 

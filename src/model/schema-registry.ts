@@ -167,6 +167,12 @@ export interface RegistryInstance {
  */
 export const DEFAULT_REGISTRY_TOPIC_AND_GROUP = { topic: '_schemas', group: 'schema-registry' } as const
 
+/**
+ * The product that runs a registry. If two records give one id to different schemas, Confluent's registry ignores the
+ * later record. Karapace keeps both versions, and serves the later schema for that id.
+ */
+export type RegistryFlavour = 'confluent' | 'karapace'
+
 /** An instance with its advertised URL, from the group. */
 export interface RegistryIdentity {
   readonly url: string

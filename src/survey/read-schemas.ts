@@ -47,7 +47,7 @@ const listVersionsInBulk = async (
 ): Promise<readonly SchemaVersion[] | null> => {
   const all = await registry.list(url, { deleted: true }, signal)
   const live = all === null ? null : await registry.list(url, { deleted: false }, signal)
-  // Karapace 3 inverts `deleted` in this request.
+  // Karapace inverts `deleted` in this request.
   if (all === null || live === null || live.length > all.length) return null
   const liveKeys = new Set(live.map(toVersionKey))
   return all

@@ -39,6 +39,12 @@ const parseDeletedFilter = (query: URLSearchParams): DeletedFilter => {
   return isQueryFlagSet(query, 'deleted') ? 'with' : 'without'
 }
 
+/** In `GET /schemas`, Karapace lists soft-deleted versions unless `deleted` is set (InMemoryDatabase.find_schemas). */
+const parseListFilter = ({ flavour }: SchemaStore, query: URLSearchParams): DeletedFilter => {
+  if (flavour === 'confluent') return parseDeletedFilter(query)
+  return isQueryFlagSet(query, 'deleted') ? 'without' : 'with'
+}
+
 const parseVersion = (param: string | undefined): number | 'latest' => {
   if (param === 'latest' || param === '-1') return 'latest'
   const version = Number(param)
@@ -123,7 +129,10 @@ const requireSchemaById = (store: SchemaStore, { params, query }: ApiRequest): S
   const [id, subject] = [parseSchemaId(params[0]), query.get('subject') ?? '']
   const own = store.findById(id, 'with', subject)
   const isNamed = (each: StoredSchema) => each.id === id && each.subject === toContextPrefix(each.subject) + subject
-  const found = own.find(isNamed) ?? store.all('with').find(isNamed) ?? own[0]
+  const found =
+    store.flavour === 'karapace'
+      ? store.lastById.get(id)
+      : (own.find(isNamed) ?? store.all('with').find(isNamed) ?? own[0])
   if (found === undefined) throw schemaNotFoundError(id)
   return found
 }
@@ -154,10 +163,9 @@ const buildSchemaRoutes = (store: SchemaStore): readonly ApiRoute[] => [
     method: 'GET',
     path: '/schemas',
     handle: ({ query }) => {
-      const all = store
-        .all(parseDeletedFilter(query))
-        .filter(({ subject }) => matchesPrefix(subject, query.get('subjectPrefix') ?? ''))
-      const latest = (each: StoredSchema) => store.version(each.subject, 'latest', parseDeletedFilter(query)) === each
+      const deleted = parseListFilter(store, query)
+      const all = store.all(deleted).filter(({ subject }) => matchesPrefix(subject, query.get('subjectPrefix') ?? ''))
+      const latest = (each: StoredSchema) => store.version(each.subject, 'latest', deleted) === each
       const found = isQueryFlagSet(query, 'latestOnly') ? all.filter(latest) : all
       const [offset, limit] = [Number(query.get('offset') ?? 0), Number(query.get('limit') ?? -1)]
       return found.slice(offset, limit < 0 ? undefined : offset + limit).map(toVersionJson)

@@ -6,6 +6,7 @@ import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-co
 import type { WireMessage } from '../../../src/adapters/kafka/protocol/message.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { errorMessage, hasCode, KdrError } from '../../../src/errors.ts'
+import type { RegistryFlavour } from '../../../src/model/schema-registry.ts'
 import type { Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings, RegistryIdentity } from './settings.ts'
 
@@ -26,8 +27,8 @@ interface LeaderAssignment {
   readonly identity: RegistryIdentity | null
 }
 
-const toIdentityJson = ({ host, port, eligible, scheme }: RegistryIdentity): object => ({
-  version: 1,
+const toIdentityJson = ({ host, port, eligible, scheme }: RegistryIdentity, flavour: RegistryFlavour): object => ({
+  ...(flavour === 'karapace' ? { version: 2, karapace_version: '6.2.0' } : { version: 1 }),
   host,
   port,
   master_eligibility: eligible,
@@ -41,14 +42,17 @@ const parseIdentity = (json: unknown): RegistryIdentity | null => {
     : null
 }
 
-export const encodeIdentity = (identity: RegistryIdentity): Buffer =>
-  Buffer.from(JSON.stringify(toIdentityJson(identity)))
+export const encodeIdentity = (identity: RegistryIdentity, flavour: RegistryFlavour = 'confluent'): Buffer =>
+  Buffer.from(JSON.stringify(toIdentityJson(identity, flavour)))
 export const decodeIdentity = (bytes: Buffer): RegistryIdentity | null =>
   parseIdentity(JSON.parse(bytes.toString('utf8')))
 
-export const encodeAssignment = ({ error, master, identity }: LeaderAssignment): Buffer =>
+export const encodeAssignment = (
+  { error, master, identity }: LeaderAssignment,
+  flavour: RegistryFlavour = 'confluent',
+): Buffer =>
   Buffer.from(
-    JSON.stringify({ version: 1, error, master, master_identity: identity === null ? null : toIdentityJson(identity) }),
+    JSON.stringify({ version: 1, error, master, master_identity: identity && toIdentityJson(identity, flavour) }),
   )
 
 export const decodeAssignment = (bytes: Buffer): LeaderAssignment => {
@@ -59,14 +63,19 @@ export const decodeAssignment = (bytes: Buffer): LeaderAssignment => {
 const toUrl = ({ identity }: { readonly identity: RegistryIdentity | null }): string =>
   `${identity?.scheme}://${identity?.host}:${identity?.port}`
 
-/** The eligible member with the smallest URL leads (SchemaRegistryCoordinator). All members learn of duplicate URLs. */
+/**
+ * The eligible member with the smallest URL leads (SchemaRegistryCoordinator). All members learn of duplicate URLs.
+ * Karapace reports no duplicates, and names a member even if none is eligible (SchemaCoordinator.perform_assignment).
+ */
 export const electLeader = (
   members: readonly { readonly memberId: string; readonly identity: RegistryIdentity | null }[],
+  flavour: RegistryFlavour = 'confluent',
 ): LeaderAssignment => {
-  const eligible = members.filter(({ identity }) => identity?.eligible).sort((a, b) => (toUrl(a) < toUrl(b) ? -1 : 1))
-  const urls = new Set(members.map(toUrl))
-  const error = urls.size === members.length ? NO_ERROR : DUPLICATE_URLS
-  return { error, master: eligible[0]?.memberId ?? null, identity: eligible[0]?.identity ?? null }
+  const isKarapace = flavour === 'karapace'
+  const sorted = members.toSorted((a, b) => (toUrl(a) < toUrl(b) ? -1 : 1))
+  const named = sorted.find(({ identity }) => identity?.eligible) ?? (isKarapace ? sorted[0] : undefined)
+  const error = isKarapace || new Set(members.map(toUrl)).size === members.length ? NO_ERROR : DUPLICATE_URLS
+  return { error, master: named?.memberId ?? null, identity: named?.identity ?? null }
 }
 
 interface GroupMembership {
@@ -242,7 +251,7 @@ export class RegistryElection {
 
   async #join(signal: AbortSignal): Promise<GroupMembership> {
     const { settings } = this.#dependencies
-    const { group, identity } = settings
+    const { group, identity, flavour } = settings
     const link = await this.#coordinator(signal)
     if (this.#memberId !== '') this.#dependencies.onLeader(null)
     const request = {
@@ -250,7 +259,7 @@ export class RegistryElection {
       memberId: this.#memberId,
       session: SESSION_TIMEOUT_MS,
       rebalance: REBALANCE_TIMEOUT_MS,
-      metadata: encodeIdentity(identity),
+      metadata: encodeIdentity(identity, flavour),
     }
     const joined = await link.request(JoinGroup, request, signal, REBALANCE_TIMEOUT_MS)
     if (joined.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
@@ -258,7 +267,7 @@ export class RegistryElection {
     this.#memberId = joined.memberId
     const membership = { group, memberId: joined.memberId, generation: joined.generation }
     const members = joined.members.map(({ memberId, metadata }) => ({ memberId, identity: decodeIdentity(metadata) }))
-    const assignment = encodeAssignment(electLeader(members))
+    const assignment = encodeAssignment(electLeader(members, flavour), flavour)
     const assignments =
       joined.leader === joined.memberId ? members.map(({ memberId }) => ({ memberId, assignment })) : []
     const synced = await link.request(SyncGroup, { ...membership, assignments }, signal, REBALANCE_TIMEOUT_MS)
@@ -284,9 +293,10 @@ export class RegistryElection {
         },
       )
     }
-    if (identity === null)
+    const leader = identity?.eligible ? identity : null
+    if (leader === null)
       this.#dependencies.log('ERROR No leader eligible schema registry instances joined the schema registry group')
-    this.#dependencies.onLeader(identity)
+    this.#dependencies.onLeader(leader)
   }
 
   /**

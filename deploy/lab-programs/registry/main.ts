@@ -61,6 +61,7 @@ const createLeadership = (
   let last: Promise<unknown> = Promise.resolve()
   const isMe = ({ host, port }: RegistryIdentity) => host === settings.identity.host && port === settings.identity.port
   return {
+    flavour: settings.flavour,
     leader,
     isMe,
     serializeWrite: (work) => {
@@ -77,7 +78,7 @@ const createLeadership = (
 const startRegistry = async (settings: LabRegistrySettings, stop: AbortController): Promise<void> => {
   const { signal } = stop
   const cluster = new ClusterClient(settings.bootstrap, LINK_SETTINGS)
-  const store = new SchemaStore()
+  const store = new SchemaStore(settings.flavour)
   let leader: RegistryIdentity | null = null
   const topic = new SchemasTopicClient({ cluster, settings, log, apply: (entry) => store.apply(entry) })
   const onLeader = (next: RegistryIdentity | null) => {

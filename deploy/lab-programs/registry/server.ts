@@ -2,6 +2,7 @@
 // returns errors in Confluent's form.
 import { createServer, type IncomingMessage, request, type Server, type ServerResponse } from 'node:http'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
+import type { RegistryFlavour } from '../../../src/model/schema-registry.ts'
 import type { ApiRequest, ApiRoute } from './api.ts'
 import { RestError } from './registry.ts'
 import type { RegistryIdentity } from './settings.ts'
@@ -19,6 +20,7 @@ const FORWARD_TIMEOUT_MS = 10_000
 const MAX_BODY_BYTES = 8 << 20
 
 export interface RegistryLeadership {
+  readonly flavour: RegistryFlavour
   /** null: no known leader. */
   readonly leader: () => RegistryIdentity | null
   readonly isMe: (leader: RegistryIdentity) => boolean
@@ -125,7 +127,7 @@ const handleRequest = async (
   const local = route.write.local(call)
   if (local !== null) return okResponse(local)
   const leader = leadership.leader()
-  if (leader === null) throw new RestError(50004, 'Leader not known.')
+  if (leader === null) throw new RestError(leadership.flavour === 'karapace' ? 50003 : 50004, 'Leader not known.')
   if (leadership.isMe(leader)) return okResponse(await leadership.serializeWrite(async () => route.handle(call)))
   if (message.headers[FORWARDED_HEADER] !== undefined)
     throw new RestError(50003, 'Error while forwarding the request: this is not the leader')

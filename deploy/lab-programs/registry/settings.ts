@@ -1,6 +1,7 @@
 // A registry's properties file, with Confluent's names where they exist.
 import { KdrError } from '../../../src/errors.ts'
 import { parseServerProperties } from '../../../src/model/formats/java-properties.ts'
+import type { RegistryFlavour } from '../../../src/model/schema-registry.ts'
 import type { Millis } from '../../../src/units.ts'
 
 /** The address at which other instances reach it, as it advertises to the group. */
@@ -12,6 +13,8 @@ export interface RegistryIdentity {
 }
 
 export interface LabRegistrySettings {
+  /** The product whose behaviour the registry imitates where the two differ: `lab.flavour`, by default `confluent`. */
+  readonly flavour: RegistryFlavour
   readonly listen: { readonly host: string; readonly port: number }
   readonly identity: RegistryIdentity
   readonly bootstrap: readonly string[]
@@ -43,7 +46,11 @@ export const parseLabRegistrySettings = (text: string): LabRegistrySettings => {
   const listener = requireProperty('listeners')
   const [, host, port] = /^http:\/\/([^,/]+):(\d+)$/.exec(listener) ?? []
   if (host === undefined) throw invalidSettingsError(`listeners must be one http://host:port, not ${listener}`)
+  const flavour = properties.get('lab.flavour') ?? 'confluent'
+  if (flavour !== 'confluent' && flavour !== 'karapace')
+    throw invalidSettingsError(`lab.flavour must be confluent or karapace, not ${flavour}`)
   return {
+    flavour,
     listen: { host, port: Number(port) },
     // Confluent's registry always advertises the listener's port. A lab may have two registries at one
     // address, which need different ports, so this one can advertise another port.

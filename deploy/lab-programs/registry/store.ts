@@ -1,6 +1,7 @@
 // The records of the `_schemas` topic, and the in-memory store that is built from them. The format is that of
 // Confluent's registry 7.5 (storage/SchemaKey, SchemaValue and others): each registry can read the other's records. kdr
 // itself decodes them with separate code in src/model, so that a mistake in one shows where kdr meets this registry.
+import type { RegistryFlavour } from '../../../src/model/schema-registry.ts'
 import type { RecordInput } from '../../../src/ports/kafka.ts'
 
 export const REGISTRY_MODES = ['READWRITE', 'READONLY', 'READONLY_OVERRIDE', 'IMPORT'] as const
@@ -211,7 +212,14 @@ export class SchemaStore {
   readonly #configs = new Map<string | null, StoredConfig>()
   readonly #modes = new Map<string | null, LabRegistryMode>()
   readonly #maxIds = new Map<string, number>()
+  /** The last record of each id. Karapace serves it for that id, even after a permanent deletion. */
+  readonly lastById = new Map<number, StoredSchema>()
   readonly contexts = new Set(['.'])
+  readonly flavour: RegistryFlavour
+
+  constructor(flavour: RegistryFlavour = 'confluent') {
+    this.flavour = flavour
+  }
 
   /** The highest id so far in the subject's context, deleted ones included: the registry never gives an id twice. */
   maxId(subject: string): number {
@@ -221,8 +229,9 @@ export class SchemaStore {
   apply(entry: StoreEntry): void {
     switch (entry.type) {
       case 'schema':
-        if (entry.value === null || !this.isIdTaken(entry.value))
-          this.#applySchema(entry.subject, entry.version, entry.value)
+        if (entry.value !== null && this.flavour === 'confluent' && this.isIdTaken(entry.value)) return
+        if (entry.value !== null) this.lastById.set(entry.value.id, entry.value)
+        this.#applySchema(entry.subject, entry.version, entry.value)
         return
       case 'context':
         this.contexts.add(entry.context)
@@ -257,7 +266,7 @@ export class SchemaStore {
     this.#maxIds.set(toContextPrefix(subject), Math.max(this.maxId(subject), value?.id ?? 0))
   }
 
-  /** The id has another schema. The registry ignores such a record (KafkaStoreMessageHandler.validateUpdate). */
+  /** The id has another schema. Confluent ignores such a record (KafkaStoreMessageHandler.validateUpdate). */
   isIdTaken({ subject, id, schema }: Pick<StoredSchema, 'subject' | 'id' | 'schema'>): boolean {
     return id <= this.maxId(subject) && this.findById(id, 'with', subject).some((each) => each.schema !== schema)
   }

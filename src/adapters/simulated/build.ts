@@ -35,6 +35,8 @@ const applyDefaults = (overrides: SimClusterOverrides): SimClusterOptions => ({
   restartPolicy: overrides.set === true ? 'always' : 'never',
   registries: 0,
   sameUrl: false,
+  registryFlavour: 'confluent',
+  mayRegistriesLead: true,
   set: false,
   applications: [],
   ...overrides,

@@ -12,13 +12,13 @@ import {
   type SchemaSet,
   type SchemaVersion,
   type SubjectConfig,
-  toIdKey,
 } from '../../model/schema-registry.ts'
 import {
   encodeSchemaRecord,
   encodeSchemaTombstone,
   encodeSubjectRecord,
   type SchemaRecord,
+  type SchemasTopicState,
 } from '../../model/schemas/records.ts'
 import {
   ACCEPTED_BUT_SILENT,
@@ -93,6 +93,8 @@ const isCompatible = (schemas: SchemaSet, subject: string, { schema }: SchemaTex
   return level === 'NONE' || isBackwardCompatible(schema, latest.schema)
 }
 
+const isKarapace = ({ options }: SimCluster): boolean => options.registryFlavour === 'karapace'
+
 const isHung = ({ registries }: SimCluster, { name, state }: SimNode): boolean =>
   state === 'paused' || registries.caches.get(name)?.fault === 'hang-registry'
 
@@ -106,7 +108,7 @@ class SimRegistryWrite {
 
   constructor(cluster: SimCluster) {
     const leader = electRegistryLeader(cluster)
-    if (leader === null) throw simRegistryError(50004, 'Master not known.')
+    if (leader === null) throw simRegistryError(isKarapace(cluster) ? 50003 : 50004, 'Master not known.')
     if (!isNodeUp(leader) || isHung(cluster, leader))
       throw simRegistryError(50003, 'Error while forwarding the request to the master')
     this.#cluster = cluster
@@ -240,34 +242,37 @@ export const createSimRegistryReader = ({ cluster, call }: SimPortContext): Sche
     name: string,
     url: string,
     signal: AbortSignal,
-    answer: (schemas: SchemaSet, configs: ReadonlyMap<string, SubjectConfig>) => T,
+    answer: (schemas: SchemaSet, state: SchemasTopicState) => T,
   ): Promise<T> =>
     call(`registry.${name}`, signal, async () => {
       const state = refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal))
-      return answer(state.toSchemaSet(), state.configs)
+      return answer(state.toSchemaSet(), state)
     })
   return {
     subjects: (url, { deleted }, signal) =>
       read('subjects', url, signal, (schemas) => [
         ...new Set(listVisible(schemas, deleted).map(({ subject }) => subject)),
       ]),
+    // Karapace inverts `deleted` in this request.
     list: (url, { deleted }, signal) =>
-      read('list', url, signal, (schemas) => listVisible(schemas, deleted).map(omitDeletedFlag)),
+      read('list', url, signal, (schemas) =>
+        listVisible(schemas, deleted !== isKarapace(cluster)).map(omitDeletedFlag),
+      ),
     versions: (url, subject, { deleted }, signal) =>
       read('versions', url, signal, (schemas) =>
         listVisible(schemas, deleted).flatMap((each) => (each.subject === subject ? [each.version] : [])),
       ),
     schema: (url, subject, version, signal) =>
-      read('schema', url, signal, (schemas, configs) =>
+      read('schema', url, signal, (schemas, { configs }) =>
         getVersion(schemas, String(configs.get(subject)?.['alias'] ?? subject), version),
       ),
     byId: (url, id, signal, context = '') =>
-      read('byId', url, signal, ({ versions }) => {
-        const found = versions.find((version) => toIdKey(version) === `${context}${id}`)
+      read('byId', url, signal, (_, state) => {
+        const found = state.findServed(`${context}${id}`)
         return found === undefined ? null : { type: found.type, schema: found.schema, references: found.references }
       }),
     config: (url, subject, signal) =>
-      read('config', url, signal, (_, configs) => {
+      read('config', url, signal, (_, { configs }) => {
         const config = configs.get(subject ?? GLOBAL_SUBJECT)
         return config === undefined && subject !== null ? null : { compatibilityLevel: 'BACKWARD', ...config }
       }),

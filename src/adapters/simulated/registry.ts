@@ -53,6 +53,7 @@ const findGroupPartition = (
  * down, or if the instances advertise the same URL (SchemaRegistryCoordinator).
  */
 export const electRegistryLeader = (cluster: SimCluster): SimNode | null => {
+  if (!cluster.options.mayRegistriesLead) return null
   const { registries } = cluster
   const joined = listJoined(cluster)
   const current = joined.find(({ name }) => name === registries.leader)
@@ -99,7 +100,8 @@ export const bootRegistry = (cluster: SimCluster, node: SimNode, process: Regist
 
   const partition = findSchemasPartition(cluster)
   if (hasServingLeader(cluster, partition) && findGroupPartition(cluster) !== null) {
-    cluster.registries.caches.set(node.name, { state: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
+    const state = new SchemasTopicState([], cluster.options.registryFlavour)
+    cluster.registries.caches.set(node.name, { state, topic: partition.topic.id, next: 0 })
     refreshRegistryCache(cluster, node)
     cluster.registries.joined.add(node.name)
     process.serve()
@@ -185,13 +187,23 @@ export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescr
 /** Describes the registries' group. Each member's assignment names the leader, which Confluent calls the master. */
 const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
   const joined = listJoined(cluster)
+  const isKarapace = cluster.options.registryFlavour === 'karapace'
+  const product = isKarapace ? { version: 2, karapace_version: '6.2.0' } : { version: 1 }
   const identity = (node: SimNode) => {
     const { hostname, port } = new URL(
       getSimRegistryUrl(cluster.options.sameUrl ? (listSimRegistries(cluster)[0] ?? node) : node),
     )
-    return { version: 1, host: hostname, port: Number(port), master_eligibility: true, scheme: 'http' }
+    return {
+      ...product,
+      host: hostname,
+      port: Number(port),
+      master_eligibility: cluster.options.mayRegistriesLead,
+      scheme: 'http',
+    }
   }
-  const leader = electRegistryLeader(cluster)
+  // Karapace names a member even if none is eligible.
+  const fallback = isKarapace && !cluster.options.mayRegistriesLead ? joined[0] : undefined
+  const leader = electRegistryLeader(cluster) ?? fallback ?? null
   const assignment = {
     version: 1,
     // Error 1 means that several members advertise the same URL.

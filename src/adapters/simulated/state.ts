@@ -2,6 +2,7 @@
 // and the record of all changes (effects) against which tests check kdr's claims.
 import { type NodeExitStatus, parsePodOrdinal } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
+import type { RegistryFlavour } from '../../model/schema-registry.ts'
 import type { SchemasTopicState } from '../../model/schemas/records.ts'
 import type { TransactionState } from '../../ports/kafka.ts'
 import type { Instant, Millis } from '../../units.ts'
@@ -47,6 +48,10 @@ export interface SimClusterOptions {
   readonly registries: number
   /** Whether all registries advertise the URL of the first one, which is a misconfiguration. */
   readonly sameUrl: boolean
+  /** The product whose behaviour the registries have where the two differ. */
+  readonly registryFlavour: RegistryFlavour
+  /** False if no registry is eligible as the leader, which is a misconfiguration. */
+  readonly mayRegistriesLead: boolean
   /**
    * Whether the nodes are pods of StatefulSets, which create them in order. They are then named kafka-0, zookeeper-0
    * and so on.

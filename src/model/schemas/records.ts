@@ -7,6 +7,7 @@ import {
   GLOBAL_SUBJECT,
   getSubjectContext,
   isOwnSubject,
+  type RegistryFlavour,
   type SchemaKey,
   type SchemaManifest,
   type SchemaReference,
@@ -155,7 +156,10 @@ export class SchemasTopicState {
   /** Versions with a tombstone, by `toVersionKey`. */
   readonly removed = new Set<string>()
 
-  constructor(records: readonly SchemaRecord[] = []) {
+  readonly #flavour: RegistryFlavour
+
+  constructor(records: readonly SchemaRecord[] = [], flavour: RegistryFlavour = 'confluent') {
+    this.#flavour = flavour
     for (const record of records) this.apply(record)
   }
 
@@ -177,13 +181,21 @@ export class SchemasTopicState {
   }
 
   /**
+   * Returns the schema that the registry serves for an id, given by `toIdKey`. Karapace serves that of the last record
+   * with the id, even after a permanent deletion of its version (InMemoryDatabase.schemas).
+   */
+  findServed(idKey: string): SchemaVersion | undefined {
+    const history = this.#history.get(idKey)
+    if (this.#flavour === 'karapace') return history?.at(-1)
+    return history?.findLast(({ subject, version, id }) => this.#versions.get(subject)?.get(version)?.id === id)
+  }
+
+  /**
    * Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). Another
-   * spelling of the same schema counts here, because Karapace accepts it, and a replay must not drop its version.
+   * spelling of the same schema counts here, because the flavour may be unknown, and a replay must not drop its version.
    */
   #isIdTaken(next: SchemaVersion): boolean {
-    const owner = this.#history
-      .get(toIdKey(next))
-      ?.findLast(({ subject, version, id }) => this.#versions.get(subject)?.get(version)?.id === id)
+    const owner = this.#flavour === 'karapace' ? undefined : this.findServed(toIdKey(next))
     return owner !== undefined && owner.schema !== next.schema && digestSchema(owner) !== digestSchema(next)
   }
 

@@ -1,5 +1,6 @@
 // The rules of the registry, over records that are written and read as in Kafka, and the rules of its election.
 import { describe, expect, it } from 'vitest'
+import { buildApiRoutes } from '../../../../deploy/lab-programs/registry/api.ts'
 import {
   decodeAssignment,
   decodeIdentity,
@@ -15,10 +16,11 @@ import {
   encodeStoreEntry,
   SchemaStore,
 } from '../../../../deploy/lab-programs/registry/store.ts'
+import type { RegistryFlavour } from '../../../../src/model/schema-registry.ts'
 import type { RecordInput } from '../../../../src/ports/kafka.ts'
 
-const fresh = (log: readonly RecordInput[] = []) => {
-  const memory = new SchemaStore()
+const fresh = (log: readonly RecordInput[] = [], flavour?: RegistryFlavour) => {
+  const memory = new SchemaStore(flavour)
   const topic: RecordInput[] = []
   const append = (record: RecordInput) => {
     topic.push(record)
@@ -212,15 +214,50 @@ describe("leader election in the lab's Schema Registry", () => {
   })
 })
 
+describe.each([
+  { flavour: 'confluent', served: '"int"', subjects: ['a'], listed: [], master: null },
+  { flavour: 'karapace', served: '"long"', subjects: ['a', 'b'], listed: ['a'], master: 'm' },
+] as const)("the lab's Schema Registry as $flavour", ({ flavour, served, subjects, listed, master }) => {
+  const get = ({ memory, registry }: ReturnType<typeof fresh>, path: string, ...params: readonly string[]) =>
+    buildApiRoutes(memory, registry)
+      .find((route) => route.method === 'GET' && route.path === path)
+      ?.handle({ params, query: new URLSearchParams(), body: {} })
+
+  it(`serves ${served} if two records give one id to different schemas`, async () => {
+    const [first, second] = [fresh(), fresh()]
+    await first.registry.register('a', avro('int'))
+    await second.registry.register('b', avro('long'))
+    const both = fresh([...first.topic, ...second.topic], flavour)
+    expect(get(both, '/schemas/ids/{}', '1')).toMatchObject({ schema: served })
+    expect(get(both, '/subjects')).toEqual(subjects)
+  })
+
+  it(`lists ${listed.length} soft-deleted versions among the schemas, unasked`, async () => {
+    const lab = fresh([], flavour)
+    await lab.registry.register('a', avro('int'))
+    await lab.registry.deleteSubject('a', false)
+    expect(get(lab, '/schemas')).toMatchObject(listed.map((subject) => ({ subject })))
+  })
+
+  it(`names the master ${master} if no member is eligible`, () => {
+    const identity = { scheme: 'http', host: 'h', port: 1, eligible: false } as const
+    expect(electLeader([{ memberId: 'm', identity }], flavour).master).toBe(master)
+    expect(encodeIdentity(identity, flavour).includes('karapace_version')).toBe(flavour === 'karapace')
+  })
+})
+
 it("reads the lab registry's settings under Confluent's property names", () => {
   const text =
     'listeners=http://0.0.0.0:8081\nhost.name=sr\nkafkastore.bootstrap.servers=PLAINTEXT://a:1, b:2\nleader.eligibility=false\n'
   expect(parseLabRegistrySettings(text)).toMatchObject({
     listen: { host: '0.0.0.0', port: 8081 },
     identity: { host: 'sr', port: 8081, eligible: false },
+    flavour: 'confluent',
     bootstrap: ['a:1', 'b:2'],
     topic: '_schemas',
     group: 'schema-registry',
   })
+  expect(parseLabRegistrySettings(`${text}lab.flavour=karapace`).flavour).toBe('karapace')
+  expect(() => parseLabRegistrySettings(`${text}lab.flavour=other`)).toThrow(/lab.flavour/)
   expect(() => parseLabRegistrySettings('listeners=https://x:1\nhost.name=sr\n')).toThrow(/listeners/)
 })

@@ -20,6 +20,7 @@ import {
   type SavedTopic,
   serializeSavedSurvey,
 } from '../model/saved-survey.ts'
+import { isToolTopic } from '../model/tool-topics.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import { days, formatInstant, hours, type Instant, type Millis, minutes, parseInstant, plural } from '../units.ts'
 import { countSchema } from './format/count-schema.ts'
@@ -294,7 +295,8 @@ export const listThinnedSurveyFiles = async (
  */
 const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest): readonly string[] => {
   const topics = left_out.filter(
-    ({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !isProbeTopic(topic) && !isMirrorStateTopic(topic),
+    ({ topic }) =>
+      !KAFKA_STATE_TOPICS.has(topic) && !isProbeTopic(topic) && !isMirrorStateTopic(topic) && !isToolTopic(topic),
   )
   const [first] = topics
   return compact([

@@ -7,6 +7,7 @@ import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
+import { isToolTopic } from '../model/tool-topics.ts'
 import type { TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ArchiveManifest, TopicBackup } from './format/manifest.ts'
 import { EXCLUDED_REASON } from './format/stored-reasons.ts'
@@ -36,6 +37,8 @@ export const isChangelogTopic = (topic: string): boolean => topic.endsWith('-cha
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 
 const MIRROR_STATE_REASON = 'state of MirrorMaker, which would start with an old configuration and wrong offsets'
+
+const TOOL_TOPIC_REASON = "metrics or probes, which the cluster's own tools write again"
 
 /** Returns a function that says why a topic is left out, or null if the backup keeps it. */
 const createExclusionCheck = (globs: readonly string[]): ((name: string) => string | null) => {
@@ -120,7 +123,7 @@ export const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topi
   return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))
 }
 
-type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix' | 'excludeTopics'> &
+export type RestoreTopicOptions = Pick<RestoreOptions, 'topics' | 'topicPrefix' | 'excludeTopics'> &
   Partial<Pick<RestoreOptions, 'what'>>
 
 /** Whether the operator asks for the ACLs and quotas alone, with `metadata --exclude-topic '*'`. */
@@ -150,22 +153,32 @@ interface RestoreTopicSelection {
   readonly unmatchedGlobs: readonly string[]
 }
 
-/** Chooses the topics of a backup to restore, gives each its name in the target, and says which are left out. */
+const explainUnrestoredTopic = (name: string, reporterTopics: readonly string[]): string => {
+  if (isMirrorStateTopic(name)) return `${MIRROR_STATE_REASON}; name the topic to restore it`
+  if (isToolTopic(name, reporterTopics)) return `${TOOL_TOPIC_REASON}; name the topic to restore it`
+  return 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator'
+}
+
+/**
+ * Chooses the topics of a backup to restore, gives each its name in the target, and says which are left out.
+ * `reporterTopics` are those that the target's brokers are set to write. A restore keeps them in its plan.
+ */
 export const selectTopicsToRestore = (
   topics: readonly TopicBackup[],
   options: RestoreTopicOptions,
+  reporterTopics: readonly string[] = [],
 ): RestoreTopicSelection => {
   if (restoresNoTopic(options)) return { topics: [], deferred: [], notRestored: [], unmatchedGlobs: [] }
   const { topics: globs, excludeTopics = [] } = options
   const isRequested = createTopicMatcher(options)
   const chosen = topics.filter(({ name }) => isRequested(name))
 
-  // The topics of kdr's own tests and of MirrorMaker are restored only if they are named exactly. A drill does that for
-  // the topic with its test records.
+  // The topics of kdr's own tests, of MirrorMaker and of the cluster's tools are restored only if they are named
+  // exactly. A drill does that for the topic with its test records.
   const isInternal = ({ name }: TopicBackup) =>
     KAFKA_STATE_TOPICS.has(name) ||
     STRIMZI_OPERATOR_TOPICS.has(name) ||
-    ((isProbeTopic(name) || isMirrorStateTopic(name)) && !globs.includes(name))
+    ((isProbeTopic(name) || isMirrorStateTopic(name) || isToolTopic(name, reporterTopics)) && !globs.includes(name))
 
   const existing = new Set(topics.map(({ name }) => name))
   const isUnmatched = (glob: string): boolean => {
@@ -187,9 +200,7 @@ export const selectTopicsToRestore = (
     deferred: wanted.filter(isDeferred),
     notRestored: chosen.filter(isInternal).map(({ name }) => ({
       what: `topic ${name}`,
-      why: isMirrorStateTopic(name)
-        ? `${MIRROR_STATE_REASON}; name the topic to restore it`
-        : 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator',
+      why: explainUnrestoredTopic(name, reporterTopics),
     })),
     unmatchedGlobs: [...globs, ...excludeTopics].filter(isUnmatched),
   }
@@ -201,12 +212,12 @@ export const listExcludedTopics = ({ left_out }: Pick<ArchiveManifest, 'left_out
 
 /**
  * Returns the topics that --topic has left out of a backup: no restore of it brings them back. Does not count the
- * internal topics of Kafka, kdr and Kubernetes operators: no restore brings those back anyway.
+ * topics of Kafka, kdr, Kubernetes operators and the cluster's tools: a whole restore leaves those out anyway.
  */
 export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
   left_out
     .flatMap(({ topic, why }) => (why === EXCLUDED_REASON ? [] : [topic]))
-    .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))
+    .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic) && !isToolTopic(topic))
 
 export const getBackupScope = (manifest: Pick<ArchiveManifest, 'chain' | 'left_out'>) => {
   if (isSavedCopy(manifest)) return 'saved-copy'

@@ -7,6 +7,7 @@ import { days, type Millis } from '../units.ts'
 import { shellQuote } from './escaping.ts'
 import type { Known } from './known.ts'
 import type { ReadonlyPartitionMap } from './partitions.ts'
+import { isToolTopic } from './tool-topics.ts'
 
 /** The first offset of a partition, and the offset that its next record will get. */
 export interface OffsetExtent {
@@ -360,8 +361,9 @@ export interface AccessForecast {
   readonly applyCommand: string
 }
 
-/** Topics that Kafka, kdr or the Schema Registry creates, not an application. */
-export const isInfrastructureTopic = (topic: string): boolean => topic.startsWith('__') || topic === '_schemas'
+/** Topics that Kafka, kdr, the Schema Registry or a tool of the cluster creates, not an application. */
+export const isInfrastructureTopic = (topic: string, reporterTopics?: readonly string[]): boolean =>
+  topic.startsWith('__') || topic === '_schemas' || isToolTopic(topic, reporterTopics)
 
 /** Returns the brokers' default settings, or null if they are unknown. Managed services never show them. */
 export const getBrokerDefaults = ({ defaults }: ClusterContents) => (defaults.known ? defaults.value : null)

@@ -10,6 +10,7 @@ import type { Message } from './advice.ts'
 import type { FailureCause } from './failure-causes.ts'
 import { isKnownAs, type Known, known, unknown } from './known.ts'
 import type { PlatformLocation } from './location.ts'
+import { REPORTER_SETTING_KEYS } from './tool-topics.ts'
 
 export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
 
@@ -402,6 +403,8 @@ export interface ClusterNode {
   readonly foreignVolumes?: readonly string[]
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
   readonly configured?: Known<NodeSettings>
+  /** The topic that a Kubernetes operator tells this broker's metrics reporter to write, if it is not the default. */
+  readonly reporterTopic?: string
   /** zookeeper.connect of a broker, from its file, environment or ConfigMap; omitted if none could be read. */
   readonly zookeeperConnect?: string
   /** Another tool that manages the node; null: none. */
@@ -533,6 +536,7 @@ export const KAFKA_SETTING_KEYS = [
   // Who may use a cluster that has no ACLs. The brokers do not reveal these values.
   'super.users',
   'allow.everyone.if.no.acl.found',
+  ...REPORTER_SETTING_KEYS,
 ]
 /**
  * `servers` is kdr's own key for all of server.1, server.2 and so on, which ZooKeeper's images take as one variable.
@@ -560,6 +564,8 @@ const listSettingKeys = (roles: readonly NodeRole[]): readonly string[] => {
 const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[] => {
   const name = key.toUpperCase().replaceAll('.', '_')
   if (ZOOKEEPER_SETTING_KEYS.includes(key)) return [`ZOOKEEPER_${name}`, `ZOO_${name}`]
+  // Confluent's image also takes the settings of its reporter without a prefix.
+  if (key.startsWith('confluent.metrics.')) return [name, `KAFKA_${name}`]
   return roles.includes('schema-registry') ? [`SCHEMA_REGISTRY_${name}`] : [`KAFKA_${name}`, `KAFKA_CFG_${name}`]
 }
 
@@ -598,7 +604,7 @@ export const readContainerSettings = (
   const own = args.find((word) => word === '--override' || word.endsWith('.properties'))
   if (own !== undefined) return unknown(`the command line of the container names ${own}`, by)
   const envNames = listSettingKeys(roles)
-    .filter((key) => !CONTROLLER_LISTENER_KEYS.includes(key))
+    .filter((key) => !CONTROLLER_LISTENER_KEYS.includes(key) && !REPORTER_SETTING_KEYS.includes(key))
     .flatMap((key) => listEnvNames(key, roles))
   const unreadSetting = unread.find((name) => name === '*' || envNames.includes(name))
   if (unreadSetting !== undefined) return unknown('some variables of the container have other sources', by)

@@ -8,6 +8,7 @@ import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
 import { type SchemaKey, type SchemaUse, toPlainSubject } from '../model/schema-registry.ts'
 import { RESERVED_IDS } from '../model/schemas/merge.ts'
 import { findHighestId } from '../model/schemas/records.ts'
+import { isToolTopic } from '../model/tool-topics.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaRecord, TopicPartition } from '../ports/kafka.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -103,7 +104,11 @@ export const sampleSchemaUse = async (
 ) => {
   const [subjects, highestId] = [new Set(versions.map(toPlainSubject)), findHighestId(versions)]
   const topics = (await world.backup.topics(names, signal)).topics.filter(
-    ({ name }) => !KAFKA_STATE_TOPICS.has(name) && !isMirrorStateTopic(name) && !HEARTBEATS_PATTERN.test(name),
+    ({ name }) =>
+      !KAFKA_STATE_TOPICS.has(name) &&
+      !isMirrorStateTopic(name) &&
+      !isToolTopic(name) &&
+      !HEARTBEATS_PATTERN.test(name),
   )
   const partitionsPerTopic = Math.max(
     SAMPLED_PARTITIONS.minPerTopic,

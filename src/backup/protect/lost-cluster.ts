@@ -4,6 +4,7 @@
 import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
 import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
 
@@ -22,10 +23,10 @@ type PartitionEnd = Pick<PartitionReadPlan, 'topic' | 'topicId'> & {
 
 /**
  * Returns whether a restore brings this topic back. A restore leaves out the internal topics of Strimzi and
- * MirrorMaker.
+ * MirrorMaker, and those that the cluster's own tools write.
  */
 export const isRestoredTopic = (topic: string): boolean =>
-  !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic)
+  !STRIMZI_OPERATOR_TOPICS.has(topic) && !isMirrorStateTopic(topic) && !isToolTopic(topic)
 
 /**
  * Sums up the end offsets by topic, from a backup's manifest or its plan. An `excluded` topic, whose records are not

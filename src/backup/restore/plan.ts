@@ -116,6 +116,8 @@ export interface RestorePlan {
   /** The size of one copy, as stored. */
   readonly bytes: number
   readonly notRestored: readonly NotRestoredItem[]
+  /** The topics that the brokers' metrics reporters are set to write, as far as kdr can see them. */
+  readonly reporterTopics: readonly string[]
   readonly refusedSettings: readonly RefusedSetting[]
   /** Notes for the operator before the approval, one line each. */
   readonly notes: readonly Message[]
@@ -674,6 +676,7 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       beyond: expiring.filter(({ topic }) => keepsOldRecords(input, topic)),
       records: sumBy(partitions, ({ records }) => records),
       bytes: sumBy(partitionFacts, ({ stored }) => stored.bytes),
+      reporterTopics: [],
       notRestored: [...notRestored, ...otherCounts, ...deletedSinceRestore, ...shortened],
       refusedSettings: [...(input.fit?.topics.values() ?? [])].flatMap((fitted) => fitted.refused),
       notes: compact([

@@ -18,6 +18,7 @@ import {
   type SavedPartition,
   type SavedSurvey,
 } from '../../model/saved-survey.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural } from '../../units.ts'
 import {
@@ -223,7 +224,7 @@ const indexByName = (rows: Iterable<SavedPartition>) =>
   new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
 export const isDataTopic = (name: string): boolean =>
-  !KAFKA_STATE_TOPICS.has(name) && !OWN_TOPIC_PATTERN.test(name) && !isMirrorStateTopic(name)
+  !KAFKA_STATE_TOPICS.has(name) && !OWN_TOPIC_PATTERN.test(name) && !isMirrorStateTopic(name) && !isToolTopic(name)
 
 const isDataPartition = ({ topic }: SavedPartition): boolean => isDataTopic(topic.name)
 

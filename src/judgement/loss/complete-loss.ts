@@ -10,6 +10,7 @@ import { isFenceMarker } from '../../model/fence-acls.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { listReporterTopics } from '../../model/tool-topics.ts'
 import { hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
 import { findClusterMismatch, formatQuorumCommand, usesKraft } from '../quorum/identity.ts'
@@ -172,17 +173,19 @@ const findRebuildSign = (now: Survey): string | null => {
   // A restore keeps clients out with DENY ACLs, and labels each of those with a marker ACL.
   if (acls.map(parseAclKey).some(isFenceMarker)) return 'it has the DENY ACLs of a running restore'
   const topicNames = now.partitions.known ? now.partitions.value.topics.map(({ name }) => name) : null
-  if (topicNames?.every(isInfrastructureTopic) === true) return 'it has no topics yet'
+  const reporterTopics = listReporterTopics(now.members)
+  if (topicNames?.every((name) => isInfrastructureTopic(name, reporterTopics)) === true) return 'it has no topics yet'
   return hasOnlyUnwrittenTopics(now) ? 'no record was ever written to its topics' : null
 }
 
 /** A Kubernetes operator creates the declared topics by itself, so a rebuilt cluster may have empty topics. */
-export const hasOnlyUnwrittenTopics = ({ deployment, partitions, contents }: Survey): boolean => {
+export const hasOnlyUnwrittenTopics = ({ deployment, partitions, contents, members }: Survey): boolean => {
   if (!deployment.known || deployment.value.createsTopics !== true || !partitions.known) return false
   const isUnwritten = (name: string): boolean =>
     contents.known &&
     contents.value.topics.get(name)?.partitions.every((extent) => extent.known && extent.value.end === 0n) === true
-  return partitions.value.topics.every(({ name }) => isInfrastructureTopic(name) || isUnwritten(name))
+  const reporterTopics = listReporterTopics(members)
+  return partitions.value.topics.every(({ name }) => isInfrastructureTopic(name, reporterTopics) || isUnwritten(name))
 }
 
 /** Advises what to do with a cluster that runs and has topics. kdr does not delete topics that clients have created. */

@@ -6,6 +6,7 @@
 
 import { type Millis, seconds } from '../../units.ts'
 import { parsePartition } from '../partitions.ts'
+import { isToolTopic } from '../tool-topics.ts'
 import type { MirrorPolicy } from './pair.ts'
 
 /**
@@ -149,7 +150,9 @@ const passesFilters = (filters: readonly MirrorNameFilter[], name: string): bool
  * answer would depend on the mirror's version or on a custom class, an unassigned topic counts as not copied.
  */
 export const isTopicMirrored = (route: MirrorRoute, settings: MirrorSettings | null, topic: string): boolean => {
-  if (topic.startsWith('__') || isMirrorOwnTopic(topic, [route.source, route.target])) return false
+  // The tools of each cluster write their own topics, so a move neither waits for these nor blocks them.
+  if (topic.startsWith('__') || isToolTopic(topic) || isMirrorOwnTopic(topic, [route.source, route.target]))
+    return false
   // MirrorMaker does not copy a renamed copy back to the cluster that it came from.
   if (toOriginalTopic(route, topic) !== null) return false
   if (settings?.assigned?.has(topic)) return true

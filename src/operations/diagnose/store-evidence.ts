@@ -1,5 +1,6 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { readHasUserRecords } from '../../backup/resets/records.ts'
+import { isUserTopic } from '../../backup/resets/states.ts'
 import { compact } from '../../collections.ts'
 import {
   COMPLETE_LOSS_ASPECTS,
@@ -10,6 +11,7 @@ import type { ClusterReset, LostSchemas, StoreEvidence } from '../../judgement/s
 import { hasFacts } from '../../model/facts.ts'
 import { type Known, known, unknown, unknownAfter, unknownBecause } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
+import { isToolTopic, listReporterTopics } from '../../model/tool-topics.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { Millis } from '../../units.ts'
@@ -58,6 +60,9 @@ export const readStoreEvidence = async (
   if (!seen.known) return { topics: seen, lostSchemas: seen, hasUserRecords: seen }
   const { partitions, brokers, complete } = seen.value
 
+  const reporterTopics = listReporterTopics(survey.members)
+  const isOfApplication = (topic: string) => isUserTopic(topic) && !isToolTopic(topic, reporterTopics)
+
   const open = async () => {
     const chosen = ports.stores.choose().withoutOutageWait()
     return { chosen, store: await chosen.open() }
@@ -81,7 +86,9 @@ export const readStoreEvidence = async (
       signal: deadline,
     })
     if (unread !== null && reset === null && smallLoss === null) return unknown(unread, SOURCE)
-    return known({ compared, reset, ...(smallLoss && { smallLoss }) }, SOURCE)
+    // The comparison knows only the default names of tool topics.
+    const hasTopics = reset?.logs !== undefined || partitions.topics.some(({ name }) => isOfApplication(name))
+    return known({ compared, reset: reset && { ...reset, hasTopics }, ...(smallLoss && { smallLoss }) }, SOURCE)
   }
 
   const readSchemas = async (clusterId: string | null): Promise<Known<LostSchemas | null>> => {
@@ -107,9 +114,10 @@ export const readStoreEvidence = async (
     // After a reset, the schemas are in the backups of the former id.
     const formerId = topics.known ? topics.value.reset?.formerClusterId : null
     const lostSchemas = await raceAbort(readSchemas(formerId ?? seen.value.clusterId), deadline).catch(toUnknown)
+    const listUserPartitions = () => [...partitions.rows()].filter(({ topic }) => isOfApplication(topic))
     const hasUserRecords = topics.known
       ? unknownBecause('not-asked', 'the store was read', SOURCE)
-      : await readHasUserRecords(kafka, [...partitions.rows()], clock.deadline(timeout, signal)).catch(toUnknown)
+      : await readHasUserRecords(kafka, listUserPartitions(), clock.deadline(timeout, signal)).catch(toUnknown)
     const reset = topics.known ? topics.value.reset : null
     if (topics.known && reset !== null && (await canRebuildOverTopics(world, reset, signal)))
       return {

@@ -12,6 +12,7 @@ import type { PartitionAssessment } from '../../judgement/loss/partition.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { known } from '../../model/known.ts'
 import { isMirrorOwnTopic } from '../../model/pair/mirror.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { describeExistingLogs, findMissingRecords, type MissingRecords } from '../../survey/mirror/compare.ts'
@@ -156,6 +157,7 @@ export const assessCopies = async (
 
   const isInternal = (name: string) =>
     name.startsWith('__') ||
+    isToolTopic(name) ||
     mirrors[0].workerTopics.has(name) ||
     (aliases.length > 0 && isMirrorOwnTopic(name, aliases))
   const topics = sourceListing.topics.filter(({ name }) => !isInternal(name))

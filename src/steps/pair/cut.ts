@@ -31,6 +31,7 @@ import { isMirrorOwnTopic, toSourceTopic, toTargetTopic } from '../../model/pair
 import type { PartitionCut } from '../../model/pair/pair.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { readSourceOffsets } from '../../survey/mirror/mirror-topics.ts'
 import type { MirrorOffset } from '../../survey/mirror/records.ts'
 import { listUndrained, toMirrorLink } from '../../survey/pair/observe-pair.ts'
@@ -276,7 +277,7 @@ export const recordCut = (move: PairMove, getEarlierComparison: () => readonly U
         ...sourceEnds.map((row) => [row, row.end - 1n] as const),
       ])
       const applicationTopics = [...listTopicsOf(now).keys()].filter(
-        (topic) => !topic.startsWith('__') && !isMirrorOwnTopic(topic, [from.alias, to.alias]),
+        (topic) => !topic.startsWith('__') && !isToolTopic(topic) && !isMirrorOwnTopic(topic, [from.alias, to.alias]),
       )
       const partitions = listEnds(now, applicationTopics).map((row) => ({
         ...row,

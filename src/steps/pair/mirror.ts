@@ -30,6 +30,7 @@ import { isMirrorOwnTopic, SOURCE_CONNECTOR, toTargetTopic } from '../../model/p
 import type { PairRecord } from '../../model/pair/pair.ts'
 import { PartitionMap } from '../../model/partitions.ts'
 import type { MirrorView, Survey } from '../../model/survey.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { MirrorDirection } from '../../ports/pair.ts'
 import { retry } from '../../ports/retry.ts'
@@ -249,15 +250,16 @@ const listFirstOffsets = (now: Survey, which: MirrorSideName, { cut, stranded }:
   // Also include the topics that the mirror is not meant to copy. A dedicated MirrorMaker first starts with the
   // configuration that it has stored earlier, which may include them.
   return [...listTopicsOf(origin)].flatMap(([topic, { partitions }]) =>
-    (topic.startsWith('__') || isMirrorOwnTopic(topic, [pair.from.alias, pair.to.alias]) ? [] : partitions).map(
-      (_, partition) => {
-        const at = { topic, partition }
-        const copy = listTopicsOf(destination).get(topic)?.partitions[partition]
-        // If the copy's offsets are unknown, as when it has no leader, do not treat it as empty.
-        const isEmpty = copy === undefined || (copy.known && copy.value.end === 0n)
-        return { ...at, first: isEmpty ? 0n : (firstLostOffsets.get(at) ?? cutEnds.get(at) ?? 0n) }
-      },
-    ),
+    (topic.startsWith('__') || isToolTopic(topic) || isMirrorOwnTopic(topic, [pair.from.alias, pair.to.alias])
+      ? []
+      : partitions
+    ).map((_, partition) => {
+      const at = { topic, partition }
+      const copy = listTopicsOf(destination).get(topic)?.partitions[partition]
+      // If the copy's offsets are unknown, as when it has no leader, do not treat it as empty.
+      const isEmpty = copy === undefined || (copy.known && copy.value.end === 0n)
+      return { ...at, first: isEmpty ? 0n : (firstLostOffsets.get(at) ?? cutEnds.get(at) ?? 0n) }
+    }),
   )
 }
 

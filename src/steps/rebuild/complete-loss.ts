@@ -269,7 +269,7 @@ const hasRecordsOfBackup = async (
   const metadata = await (await open(world, signal)).archives.at(-1)?.metadata(signal)
   for (const { name } of metadata ? selectTopicsWithoutRecords(metadata, options) : []) restored.add(name)
   const otherTopics = [...now.contents.value.topics.keys()].filter(
-    (name) => !isInfrastructureTopic(name) && !restored.has(name),
+    (name) => !isInfrastructureTopic(name, planned.target.reporterTopics) && !restored.has(name),
   )
   return records > 0 && otherTopics.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
 }

@@ -11,6 +11,7 @@ import { adviseOnUnknown, kdr, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import type { PlatformLocation } from '../../model/location.ts'
 import { buildLossFinding } from '../../model/loss.ts'
+import { isToolTopic, listReporterTopics } from '../../model/tool-topics.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { LossMeter } from '../checks/loss-meter.ts'
 import type { RecoveryStoreOpener } from '../data/context.ts'
@@ -84,9 +85,12 @@ export const createKeptVolumesLossMeter = (openStore: RecoveryStoreOpener, backu
     },
     judge: (now) => {
       if (backupPartitions === null || !now.contents.known) return doubt('the log end offsets could not be read')
+      const reporterTopics = listReporterTopics(now.members)
       const shortened = backupPartitions.filter(
         ({ topic, partition, end }) =>
-          !topic.startsWith('__') && (findTargetExtent(now, { target: topic, partition })?.end ?? 0n) < BigInt(end),
+          !topic.startsWith('__') &&
+          !isToolTopic(topic, reporterTopics) &&
+          (findTargetExtent(now, { target: topic, partition })?.end ?? 0n) < BigInt(end),
       )
       if (shortened.length === 0)
         return buildLossFinding('backup', `every volume is kept, and no partition ends before it did in ${backup}`)

@@ -184,6 +184,7 @@ export const createRestoreComparison = (
       now,
       schemas: hasSchemas ? await readInventorySchemas(world, getBackupSchemasTopic(metadata), signal) : null,
       plan: restore.plan.value(),
+      reporterTopics: restore.plan.value().reporterTopics,
       groups: groups.value(),
       announced: [...restore.plan.value().notRestored, ...listOmittedSettings(restore, now, metadata)],
       isVerified: world.hasSettled(VERIFY_STEP_ID),

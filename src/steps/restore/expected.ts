@@ -12,12 +12,15 @@ import { known, mapKnown } from '../../model/known.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
 import { isProbeTopic, PartitionMap } from '../../model/partitions.ts'
 import { KAFKA_STATE_TOPICS } from '../../model/saved-survey.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 
 export interface RestoreOrder {
   readonly options: RestoreOptions
   readonly chain: RestoreChain
   readonly metadata: BackupMetadata
+  /** The topics that the brokers' metrics reporters were set to write when the restore was planned. */
+  readonly reporterTopics?: readonly string[]
 }
 
 /** Reads the metadata as it is stored, unless the run has announced that parts of it come from another backup. */
@@ -25,13 +28,13 @@ export const readExpectedMetadata = ({ archives, asStored, borrowed }: RestoreCh
   ((borrowed?.length ? archives : (asStored ?? archives)).at(-1) as RestoreArchive).metadata(signal)
 
 /** Sorts the topics that the operator has asked for. The backup or --exclude-topic leaves some without records. */
-const selectOwedTopics = ({ options, metadata }: RestoreOrder) => {
+const selectOwedTopics = ({ options, metadata, reporterTopics }: RestoreOrder) => {
   const { topics: globs, excludeTopics = [] } = options
   const [isNamed, isExcluded] = [createTopicMatcher(options), createTopicMatcher({ topics: excludeTopics })]
   const isOwed = ({ name }: TopicBackup): boolean => {
     if (KAFKA_STATE_TOPICS.has(name) || STRIMZI_OPERATOR_TOPICS.has(name)) return false
     if (excludeTopics.length > 0 && restoresNoTopic(options)) return false
-    if (isProbeTopic(name) || isMirrorStateTopic(name)) return globs.includes(name)
+    if (isProbeTopic(name) || isMirrorStateTopic(name) || isToolTopic(name, reporterTopics)) return globs.includes(name)
     return globs.length === 0 || isNamed(name)
   }
   const isDeferred = ({ name, internal }: TopicBackup) => excludeTopics.length > 0 && !internal && isExcluded(name)

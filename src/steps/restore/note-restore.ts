@@ -7,7 +7,11 @@ import { findNewerBackup } from '../../backup/resets/newer-backup.ts'
 import { getRestoredUntil, type RestoreNote, readRestoreNotes, writeResetNote } from '../../backup/resets/notes.ts'
 import { isUserTopic } from '../../backup/resets/states.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
-import { listTopicsLeftOutOfBackup, selectTopicsToRestore } from '../../backup/topic-selection.ts'
+import {
+  listTopicsLeftOutOfBackup,
+  type RestoreTopicOptions,
+  selectTopicsToRestore,
+} from '../../backup/topic-selection.ts'
 import { compact, groupBy, joinTruncated } from '../../collections.ts'
 import { createReceipt, perform, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
@@ -89,7 +93,9 @@ const resolveFinishedRestore = async (
   const partitions = groupBy(plan.partitions, ({ target }) => target)
   const metadata = await readChosenMetadata(restore, world)
   // The plan lacks some of these, such as the topics that an earlier run has opened to clients.
-  const restored = new Set(selectTopicsToRestore(metadata.topics, options).topics.map(({ name }) => name))
+  const listNames = (choice: RestoreTopicOptions) =>
+    selectTopicsToRestore(metadata.topics, choice, plan.reporterTopics).topics.map(({ name }) => name)
+  const restored = new Set(listNames(options))
   const topics = [...restored].filter(isUserTopic).map((name) => ({
     name,
     id: findTopicId(now, name),
@@ -104,8 +110,7 @@ const resolveFinishedRestore = async (
     leftShort: [],
   }
 
-  const all = selectTopicsToRestore(metadata.topics, { ...DEFAULT_RESTORE_OPTIONS, topics: [] }).topics
-  const pending = all.map(({ name }) => name).filter((name) => !restored.has(name))
+  const pending = listNames({ ...DEFAULT_RESTORE_OPTIONS, topics: [] }).filter((name) => !restored.has(name))
   const isSelection = options.topics.length > 0 && pending.length > 0
   if (!isSelection && listTopicsLeftOutOfBackup(manifest).length === 0)
     return { target: { ...common, topics, pending } }

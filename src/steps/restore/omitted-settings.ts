@@ -18,7 +18,10 @@ export const listOmittedSettings = (
 ): readonly NotRestoredItem[] => {
   const { options, plan } = restore
   const requested = restoresMetadata(restore)
-    ? [...selectTopicsToRestore(metadata.topics, options).topics, ...selectTopicsWithoutRecords(metadata, options)]
+    ? [
+        ...selectTopicsToRestore(metadata.topics, options, plan.value().reporterTopics).topics,
+        ...selectTopicsWithoutRecords(metadata, options),
+      ]
     : []
   const unplanned = requested.filter(({ name }) => !indexTopicPlans(plan.value()).has(name))
   const defaults = findBrokerDefaults(now.contents)

@@ -50,6 +50,7 @@ import { hasFacts, listAllPartitions, listVisibleTopics } from '../../model/fact
 import { isKnownAs } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import { listReporterTopics } from '../../model/tool-topics.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -432,8 +433,10 @@ export const resolveRestorePlan = async (
   if (chain.lossy === null)
     for (const problem of findMetadataProblems(newest.manifest, metadata)) throw corruptArchiveError(problem)
 
+  const reporterTopics = listReporterTopics(now.members)
+  const selection = selectTopicsToRestore(metadata.topics, options, reporterTopics)
   // `deferred` has the topics that --exclude-topic leaves for a later restore.
-  const { topics: chosen, deferred, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
+  const { topics: chosen, deferred, notRestored, unmatchedGlobs } = selection
   const excluded = listExcludedRecords(metadata, options, contents)
   if (unmatchedGlobs.length > 0)
     return {
@@ -600,6 +603,7 @@ export const resolveRestorePlan = async (
       ...planned.plan,
       earlier,
       notRestored: [...notRestored, ...excluded, ...planned.plan.notRestored],
+      reporterTopics,
       notes,
     },
   }
@@ -630,6 +634,7 @@ export const checkRestoreTarget = (
     migrate: ({ topics, ...journalled }) => ({
       earlier: NO_EARLIER_LOADS,
       beyond: [],
+      reporterTopics: [],
       forecast: null,
       diskWarning: null,
       producer: 'unassigned',

@@ -18,6 +18,7 @@ import {
   toTargetTopic,
 } from '../../model/pair/mirror.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { forEachConcurrently } from '../../ports/async.ts'
 import type { RecordInput, TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, KIB, MIB } from '../../units.ts'
@@ -66,7 +67,7 @@ export const readSourcePositions = async ({ source, route, settings, clock }: Mi
     offsets.filter(({ offset }) => offset >= 0n).map((row) => ({ ...row, group })),
   )
   const names = [...new Set(commits.map(({ topic }) => topic))].filter(
-    (topic) => !topic.startsWith('__') && !isMirrorOwnTopic(topic, [route.source, route.target]),
+    (topic) => !topic.startsWith('__') && !isToolTopic(topic) && !isMirrorOwnTopic(topic, [route.source, route.target]),
   )
   const topics = names.length === 0 ? [] : (await source.backup.topics(names, signal)).topics
   const ids = new Map(topics.map(({ name, id }) => [name, id]))

@@ -10,6 +10,7 @@ import { type Known, listKnownValues, mapKnown, toKnown, unknown, valueOrSafeCho
 import { isMirrorOwnTopic, isTopicMirrored, toOriginalTopic, toTargetTopic } from '../../model/pair/mirror.ts'
 import type { PairRecord, PairRunKind, PairSettings } from '../../model/pair/pair.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { callWithin, mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -224,6 +225,7 @@ const readTopicGaps = async (link: MirrorLink, limit: Millis, signal: AbortSigna
   const topics = onSource.topics.filter(
     ({ name }) =>
       !name.startsWith('__') &&
+      !isToolTopic(name) &&
       !workerTopics.has(name) &&
       toOriginalTopic(route, name) === null &&
       !isMirrorOwnTopic(name, [route.source, route.target]),

@@ -328,7 +328,13 @@ const readOperatedNode = async (context: KubeNodeReadContext, entry: ExpectedPod
   ])
   const operator = entry.strimzi && snapshot.strimzi && describeNodeOperator(entry.strimzi, snapshot.strimzi, kubectl)
   const changes = entry.strimzi && describePendingChanges(entry.strimzi, entry.pod)
-  const node = { ...plainNode, ...(operator && { operator: { ...operator, ...changes } }) }
+  // Strimzi passes this setting of Cruise Control on to the reporter in each broker.
+  const reporterTopic = entry.strimzi?.kafka?.spec?.cruiseControl?.config?.['metric.reporter.topic']
+  const node = {
+    ...plainNode,
+    ...(operator && { operator: { ...operator, ...changes } }),
+    ...(typeof reporterTopic === 'string' && { reporterTopic }),
+  }
 
   if (!node.state.known) return node
   if (hangSigns?.isFrozen) return { ...node, state: known('paused', `the process in ${node.name}`) }

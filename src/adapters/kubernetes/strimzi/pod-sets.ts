@@ -48,6 +48,7 @@ type ConfiguredKafka = StrimziResource<{
     readonly version?: string
     readonly template?: StrimziTemplate
   }
+  readonly cruiseControl?: { readonly config?: Readonly<Record<string, unknown>> }
 }>
 
 export interface StrimziSnapshot {

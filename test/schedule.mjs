@@ -33,7 +33,7 @@ export const SCHEDULE = [
       'simulated/*/(home|all-nodes|failover-seeds|reset-ways-out|endings)',
       // In CI, restore-sabotage plants the same kinds of mistakes in the plan of a restore.
       'simulated/restore/planted-mistakes',
-      'unit/backup/(protect/year|any-size|merge/random-histories|shards/plan-shards-racks)',
+      'unit/backup/(protect/year|any-size|shards/plan-shards-racks)',
       'unit/model/(memory-heap-growth|batches/repack-random)',
       'unit/cli/commands/(same-numbers|readiness/install/environment)',
     ],
@@ -63,7 +63,7 @@ export const SCHEDULE = [
       'unit/backup/(protect/chains|read/unlisted-archives|shards/seal)',
       'unit/backup/(create/create-backup|stored-files|damage|prune/remove|format/encryption)',
       // They search through random histories or damaged input.
-      'unit/backup/(merge/merge-archives|create/cut|damaged-parsers)',
+      'unit/backup/(merge/(merge-archives|random-histories)|create/cut|damaged-parsers)',
       'unit/(adapters/damaged-answers|config/parse-damaged|model/batches/(batch-damaged|repack)|survey/mirror/positions)',
       // They wait for real timeouts.
       'unit/adapters/(kafka/connection/(link-sessions|tokens)|http/client|kubernetes/(disks/claims|strimzi/rebuild))',

@@ -22,6 +22,7 @@ const healthy = makeRegistrySurvey()
 const unread = hiding(healthy, 'registry')
 const unlisted = makeRegistrySurvey({ instances: [makeRegistryInstance(1)] })
 const DOWN = { reads: asKnown(false) }
+const HUNG = { ...DOWN, hangs: true, held: UNKNOWN_VALUE } as const
 const SILENT = { reads: UNKNOWN_VALUE }
 const EMPTY_TOPIC = { stored: asKnown({ records: 0, keys: [], configs: {}, modes: {} }) }
 const withInstances = (
@@ -70,6 +71,9 @@ describe('schemas-in-memory', () => {
       ['schemas that the topic has', healthy],
       ['schemas that neither the topic nor the export has', withInstances(DOWN, {}, EMPTY_TOPIC), 'MEMORY: 2 schemas'],
       ['an instance that does not serve', withInstances({}, DOWN, EMPTY_TOPIC)],
+      ['a hung instance whose schemas the topic has', withInstances({}, HUNG)],
+      ['a hung instance beside one with unsaved schemas', withInstances({}, HUNG, EMPTY_TOPIC), 'MEMORY: 2 schemas'],
+      ['a hung instance beside an unread one', withInstances({ held: UNKNOWN_VALUE }, HUNG), 'MEMORY waits: *(sr1'],
       ['unread schemas', withInstances({}, { held: UNKNOWN_VALUE }), 'MEMORY waits: *(sr2'],
       ['an unread topic', makeRegistrySurvey({ stored: UNKNOWN_VALUE }), 'MEMORY waits: *(_schemas'],
       ['an unread registry', unread, 'MEMORY waits:'],

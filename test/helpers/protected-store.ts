@@ -47,11 +47,11 @@ export class ProtectedStore {
     this.store = store
   }
 
-  backUp(type: 'auto' | 'full' = 'auto') {
+  backUp(type: 'auto' | 'full' = 'auto', more: { readonly chainId?: string } = {}) {
     const { cluster, store, clock, cache, encryption } = this
     const options = { type, topics: [], schemasTopic: '_schemas', bytesPerSecond: null, rack: null, parallel: 3 }
     return createBackup(
-      { ...options, compression: 'auto', encryption, kdrVersion: '0', holder: 'a test' },
+      { ...options, ...more, compression: 'auto', encryption, kdrVersion: '0', holder: 'a test' },
       { backup: cluster.backup, kafka: cluster.kafka, schemas: async () => null, store, clock, cache },
       () => {},
       NO_ABORT,

@@ -361,15 +361,12 @@ const isOwnCluster = async (
   return isOwn(addresses, metadata?.deployment)
 }
 
-/** The most backups without any record that `omitBackupsAfterLoss` skips. */
-const MAX_UNWRITTEN_BACKUPS = 200
-
 /**
  * Drops the newest backups if they have no records. If no backup has records, all are kept. A cluster can come back
  * empty, and a scheduled backup then saves its empty topics.
  */
 const omitBackupsAfterLoss = async ({ store, signal }: BackupSearch, own: readonly BackupCandidate[]) => {
-  for (const [at, candidate] of own.slice(0, MAX_UNWRITTEN_BACKUPS).entries()) {
+  for (const [at, candidate] of own.entries()) {
     const manifest = await readOwnManifest(store, candidate, signal)
     // An incomplete backup may have missed the records.
     if (

@@ -7,7 +7,7 @@ import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import { type ArchiveManifest, isGapBackupFault } from '../format/manifest.ts'
 import { scanBackupStore } from '../read/catalog.ts'
-import { isSavedCopy, orderBackups } from '../read/chain-ids.ts'
+import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
 import { loadManifestPair } from '../read/read-archive.ts'
 import { canBelongToCluster, listSavedSurveys, readSavedSurvey } from '../saved-surveys.ts'
 import { listTopicsLeftOutOfBackup } from '../topic-selection.ts'
@@ -56,7 +56,11 @@ export const toBackedUpLogs = (manifest: ArchiveManifest): BackedUpLogs => {
 /** Finds the logs in the newest backup of a cluster, or returns null if the store has no backup of it. */
 export type NewestBackupFinder = (clusterId: string, signal: AbortSignal) => Promise<BackedUpLogs | null>
 
-const MAX_MANIFEST_READS = 20
+/**
+ * Each backup with --topic may be a chain of its own. Before this many backups, kdr therefore reads only the chains of
+ * the whole cluster, which have a generation (see chain-ids.ts).
+ */
+const MAX_PARTIAL_READS = 20
 
 /**
  * Returns the offset ranges of the newest backup that has every topic, or else of the newest backup. A backup that was
@@ -75,10 +79,9 @@ export const findNewestBackedUpLogs = async (
   const own = orderBackups(backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one)))
   let newestPartial: BackedUpLogs | null = null
   // A backup that is dated in the future comes from a wrong clock, and not from this run, so it counts.
-  for (const { backup } of own
-    .filter(({ at }) => at <= run.began || at > run.now)
-    .slice(-MAX_MANIFEST_READS)
-    .toReversed()) {
+  const newestFirst = own.filter(({ at }) => at <= run.began || at > run.now).toReversed()
+  for (const [index, { backup }] of newestFirst.entries()) {
+    if (index >= MAX_PARTIAL_READS && getGeneration(backup) === 0) continue
     const manifests = await loadManifestPair(store, backup.name, signal).catch(onCode(null, 'archive-corrupt'))
     if (manifests === null) continue
     if (listTopicsLeftOutOfBackup(manifests.manifest).length === 0) return toBackedUpLogs(manifests.manifest)

@@ -44,6 +44,8 @@ interface TopicExtent {
   readonly topic: string
   readonly start: number
   readonly end: number
+  /** The end offset of each partition, by its number. */
+  readonly ends: readonly number[]
 }
 
 const toTopicKey = (topic: string, id: string | null): string => `${topic} ${id}`
@@ -67,13 +69,14 @@ interface TopicLife extends TopicExtent {
 const readTopics = async (store: BackupStoreReader, backup: BackupManifest, signal: AbortSignal) => {
   const manifest = await tryReadManifest(store, backup, signal)
   if (manifest === null) return null
-  const [extents, deletedDuringRead] = [new Map<string, TopicExtent>(), new Set<string>()]
+  const [extents, deletedDuringRead] = [new Map<string, TopicExtent & { ends: number[] }>(), new Set<string>()]
   const ids = new Map<string, string | null>()
-  for (const { topic, topicId, start, end, gaps } of manifest.partitions) {
+  for (const { topic, topicId, partition, start, end, gaps } of manifest.partitions) {
     ids.set(topic, topicId)
     const key = toTopicKey(topic, topicId)
-    const sum = extents.get(key) ?? { start: 0, end: 0 }
-    extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end) })
+    const sum = extents.get(key) ?? { start: 0, end: 0, ends: [] }
+    sum.ends[partition] = Number(end)
+    extents.set(key, { topic, start: sum.start + Number(start), end: sum.end + Number(end), ends: sum.ends })
     if (backup.type === 'full' && gaps.some((gap) => decodeGap(gap) === 'deleted')) deletedDuringRead.add(key)
   }
   // A full backup has only a part of a topic that was deleted during the read. It does not count as having that topic.
@@ -273,9 +276,10 @@ export const findOmittedTopics = async (
         .slice(0, 1),
     )
 
-    // A restore into a rebuilt cluster gives every topic a new id.
+    // A restore into a rebuilt cluster gives every topic a new id. New records in one partition must not make up for
+    // those that another one lacks.
     const wasRestored = (life: TopicLife) =>
-      life.last.cluster_id !== latest.cluster_id && (current?.end ?? 0) >= life.end
+      life.last.cluster_id !== latest.cluster_id && life.ends.every((end, at) => (current?.ends[at] ?? 0) >= end)
     const gone = topicLives.filter((life) => life.key !== current?.key && life.hasRecords && !wasRestored(life))
     const earlier = gone.filter((life) => !isCopy(life))
     const [lostLife] = earlier

@@ -27,7 +27,6 @@ import type { ResetNote } from '../resets/notes.ts'
  * than the interval between nightly backups.
  */
 export const DISASTER_WINDOW_MS = hours(36)
-const MAX_COMPARED_BACKUPS = 500
 
 interface TruncatedTopic {
   readonly topic: string
@@ -102,14 +101,15 @@ const mapOldestReads = (manifest: ArchiveManifest): ReadonlyMap<string, Instant>
 
 /**
  * Finds the truncations in the backups of one cluster, newest first. It searches the period `within` before the last
- * backup, and compares at most `limit` backups. Throws the store's errors.
+ * backup. With a `limit` it compares only that many backups, so an empty result proves nothing. Throws the store's
+ * errors.
  */
 export const findTruncatedTopics = async (
   store: BackupStoreReader,
   backups: readonly BackupManifest[],
   within: Millis,
   signal: AbortSignal,
-  limit = MAX_COMPARED_BACKUPS,
+  limit = Number.POSITIVE_INFINITY,
 ): Promise<readonly TruncatedTopic[]> => {
   const { parents } = linkBackups({ backups, damaged: [] })
   // A saved copy is the backup that `kdr recover topic` makes of one topic before it deletes that topic. It is not one

@@ -236,8 +236,11 @@ it.each(['backup', 'no backup'])(
 it('kdr checks the age of the disks against the newest backup of all topics that was made before the run', async () => {
   const { simulation, store, name } = await openBackedUp()
   const { clock, state } = simulation
-  await clock.sleep(seconds(5))
-  await backUpSimulation(simulation, store, 'full', ['people'])
+  // However many backups of one topic follow it.
+  for (let count = 0; count < 22; count += 1) {
+    await clock.sleep(seconds(5))
+    await backUpSimulation(simulation, store, 'full', ['people'])
+  }
   const run = { began: clock.now(), now: clock.now() + hours(1) }
   await clock.sleep(seconds(5))
   await backUpSimulation(simulation, store)

@@ -155,6 +155,18 @@ describe('choosing a backup from a store that holds backups of several clusters'
     expect((await choose(store, { answering, name })).selected?.name).toBe(name)
   })
 
+  it('skips the empty backups also if a schedule has made hundreds of them', async () => {
+    const store = createMemoryStore()
+    await chain(store)
+    for (let count = 0; count < 201; count += 1) {
+      const name = `full_backup_20261123_053000${`${count}`.padStart(3, '0')}`
+      const chain = { id: name, sequence: 0, parent: null }
+      await writeSampleArchive({ store, name, date: '2026-11-23T05:30:00Z', chain, topic: '_schemas', payload: 1 })
+    }
+    const answering = { id: 'cluster', since: NOW - minutes(20) }
+    expect((await choose(store, { answering })).selected?.name).toBe(SECOND)
+  })
+
   it('refuses to choose a backup if it is unclear whether the running cluster is the lost cluster or its replacement', async () => {
     const store = createMemoryStore()
     await chain(store)

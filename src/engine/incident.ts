@@ -12,7 +12,7 @@ import {
 } from '../model/loss.ts'
 import { isSameCluster, type TargetIdentity, toSharedIdentity } from '../model/node.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
-import { ABANDON_RUNBOOK_ID, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
+import { ABANDON_RUNBOOK_ID, formatRunId, isRunOfScenario, VERIFY_RUNBOOK_ID } from '../model/run-id.ts'
 import type { Diagnosis, Verdict } from '../model/survey.ts'
 import type { RunStore } from '../ports/run-store.ts'
 import type { IncidentLog } from '../ports/world.ts'
@@ -89,15 +89,25 @@ export const listJoinedRuns = ({ lines }: IncidentRun): readonly string[] =>
 const hasEndedIncident = ({ lines }: IncidentRun): boolean =>
   lines.findLast((line) => line.type === 'run.finished')?.verdict?.incident?.over === true
 
-const MAX_JOURNALS = 200
+/** kdr reads this many of the newest journals however old they are, because an old run may have been resumed. */
+const MIN_JOURNALS = 200
 
-/** The runs of `kdr verify` are not read, because its `--watch` leaves a journal every minute. */
-const readRecoveries = (runs: RunStore, isOwn: ClusterTest): IncidentRun[] =>
-  runs
-    .list()
-    .filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
-    .slice(0, MAX_JOURNALS)
-    .flatMap((run) => readRecovery(runs, run, isOwn))
+/**
+ * Reads the newest recoveries, the needed ones, and all that these have joined. The runs of `kdr verify` are not read,
+ * because its `--watch` leaves a journal every minute.
+ */
+const readRecoveries = (runs: RunStore, isOwn: ClusterTest, isNeeded = (_run: string) => false): IncidentRun[] => {
+  const listed = runs.list().filter((run) => !isRunOfScenario(run, VERIFY_RUNBOOK_ID))
+  const wanted = new Set(listed.filter((run, at) => at < MIN_JOURNALS || isNeeded(run)))
+  const recoveries: IncidentRun[] = []
+  // The loop also visits the runs that it adds.
+  for (const run of wanted)
+    for (const recovery of readRecovery(runs, run, isOwn)) {
+      recoveries.push(recovery)
+      for (const joined of listJoinedRuns(recovery)) wanted.add(joined)
+    }
+  return recoveries
+}
 
 /**
  * Finds the runs of the open incident, oldest first:
@@ -116,7 +126,11 @@ export const findIncidentRuns = (
   resumed?: string,
   abandoned?: string,
 ): readonly IncidentRun[] => {
-  const recoveries = readRecoveries(runs, ({ identity }) => isSameCluster(target, identity)).sort(
+  const isOwn: ClusterTest = ({ identity }) => isSameCluster(target, identity)
+  // Later runs on other clusters, however many, must not hide a run of the incident.
+  const oldestRecent = formatRunId(now - MAX_INCIDENT_IDLE_MS, '', '')
+  const isNeeded = (run: string) => run >= oldestRecent || run === resumed || run === abandoned
+  const recoveries = readRecoveries(runs, isOwn, isNeeded).sort(
     (a, b) => getLastActivity(a) - getLastActivity(b) || listJoinedRuns(a).length - listJoinedRuns(b).length,
   )
 

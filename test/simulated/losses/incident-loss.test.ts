@@ -12,6 +12,7 @@ import { findIncidentRuns } from '../../../src/engine/incident.ts'
 import type { Approver } from '../../../src/engine/interaction.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { withObjectives } from '../../../src/model/objectives.ts'
+import { formatRunId } from '../../../src/model/run-id.ts'
 import { DIAGNOSIS_ASPECTS } from '../../../src/model/survey.ts'
 import { readRunSummary } from '../../../src/report/history.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
@@ -251,6 +252,10 @@ describe.each(['zookeeper', 'kraft'] as const)(
           return endIncident(invocation, store, survey, diagnoseCluster(survey))
         }
         expect(await diagnose()).toBeNull()
+        // Later runs on other clusters do not hide the incident.
+        const others = Array.from({ length: 300 }, (_, at) => formatRunId(clock.now() + hours(1), 'topic', `${at}`))
+        const crowded = { runs: { ...store, list: () => [...others, ...store.list()] }, healthyAt: null }
+        expect(findIncidentRuns(crowded, target, clock.now() + hours(2))).toHaveLength(1)
         expect([await countOpenRuns(hours(23)), await countOpenRuns(hours(25))]).toEqual([1, 0])
         await startByHand(simulation, 'kafka3')
         expect(await diagnose()).toMatchObject(loss)

@@ -58,14 +58,17 @@ const checkLag = ({ pair, source, target, record, lag, topics, abandonedMove }: 
   }
   if (!topics.known) return unknownReadiness(topics.why)
 
-  const { stalled, compared } = topics.value
+  const { stalled, compared, omitted } = topics.value
   const lacking = `${target} lacks records older than ${formatDuration(limit)} of ${listSome(stalled)}`
   if (stalled.length > 0) return failReadiness(`${lag.known ? 'heartbeats cross, but ' : ''}${lacking}`, MIRROR_LOG_FIX)
   // If the mirror has no heartbeat topic, the records that kdr has compared are enough to pass. If the lag is unknown
   // for another reason, such as a wrong clock, they are not.
   if (!lag.known && (compared === 0 || lag.code !== 'no-topic'))
     return unknownReadiness(`the lag is not known: ${lag.why}`, HEARTBEATS_FIX)
-  return passReadiness(lag.known ? toEvidence(1, 'heartbeat') : toEvidence(compared, 'partition'), text)
+  return passReadiness(
+    lag.known ? toEvidence(1, 'heartbeat') : toEvidence(compared, 'partition'),
+    omitted === 0 ? text : `${text}; not checked: the records of ${plural(omitted, 'partition')}`,
+  )
 }
 
 const checkTopics = ({ topics, target }: PairFacts): ReadinessAnswer => {

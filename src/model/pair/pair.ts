@@ -138,6 +138,8 @@ export interface CopiedBackRange {
   readonly from: bigint
   readonly to: bigint
   readonly seed: bigint
+  /** Set if kdr does not read the range, because it is long, and both clusters have grown by as many offsets. */
+  readonly isSkipped?: true | undefined
 }
 
 /** A partition of the standby that gets stranded records. */

@@ -29,7 +29,7 @@ import type { UnmirroredRecords } from './stranded.ts'
 
 /**
  * If both clusters have grown by the same number of offsets, a late write is unlikely. kdr still compares the records
- * of such a range, unless it is longer than this.
+ * of such a range, unless it is longer than this. The result names a longer one as not checked.
  */
 const MAX_READ_IF_EQUAL = 100_000n
 
@@ -68,7 +68,8 @@ export const listCopiedBack = (
 
     // The replayed records are subtracted, because the reverse mirror does not copy them.
     const hasGrownEqually = to - from === standbyEnd - seed - (replayedCounts.get(at) ?? 0n)
-    return hasGrownEqually && to - from > MAX_READ_IF_EQUAL ? [] : [{ ...at, from, to, seed }]
+    const range: CopiedBackRange = { ...at, from, to, seed }
+    return [hasGrownEqually && to - from > MAX_READ_IF_EQUAL ? { ...range, isSkipped: true } : range]
   })
 }
 
@@ -77,14 +78,18 @@ export interface LateWrites extends UnmirroredRecords {
   readonly problem: string | null
   /** The partitions whose first copies cannot be compared, because the standby has deleted their originals. */
   readonly trimmed: readonly string[]
+  /** The partitions of which kdr has compared only the number of offsets. */
+  readonly skipped: readonly string[]
 }
 
 /** Finds the records in these ranges of the primary that are not copies of the standby's records. */
 const compareCopiedBack = async (
   { incoming: { source: standby, target: primary } }: PairMove,
-  ranges: readonly CopiedBackRange[],
+  all: readonly CopiedBackRange[],
   signal: AbortSignal,
 ): Promise<LateWrites> => {
+  const ranges = all.filter(({ isSkipped }) => !isSkipped)
+  const skipped = all.filter(({ isSkipped }) => isSkipped).map(formatPartition)
   // `findForeignOffsets` searches the link's `source` for records that its `target` lacks. So the primary is the source
   // here.
   const link = { source: primary.ports, target: standby.ports }
@@ -112,7 +117,7 @@ const compareCopiedBack = async (
     `producers have written to ${primary.cluster} beside the reverse mirror: ${joinTruncated(descriptions, 20)}. ` +
     `${standby.cluster} lacks them, and groups may have SKIPPED them`
   const trimmed = ranges.filter((range) => countDeleted(range) > 0n).map(formatPartition)
-  return { partitions, trimmed, exact: true, problem: descriptions.length === 0 ? null : problem }
+  return { partitions, trimmed, skipped, exact: true, problem: descriptions.length === 0 ? null : problem }
 }
 
 /**
@@ -125,14 +130,15 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     title: `Check that only the mirror has written to ${move.incoming.target.cluster}`,
     why: 'A record that a producer wrote between the copies is not replayed, and groups go on behind it.',
     budget: { expected: seconds(5), deadline: minutes(35) },
-    // The journal of an older kdr lacks `trimmed`.
-    migrate: (journalled) => ({ trimmed: [], ...journalled }),
+    // The journal of an older kdr lacks `trimmed` and `skipped`.
+    migrate: (journalled) => ({ trimmed: [], skipped: [], ...journalled }),
     resolve: resolveOnPair<LateWrites>(async (now, world) => {
       // Nothing was copied back if this run only cancels an unfinished failover, or is a dry run.
       const ranges = isCancelling(now) || isMoveProjected(now) ? [] : getPairRecord(now).copiedBack
       const lateWrites = await compareCopiedBack(move, ranges, startReadDeadline(world)).catch((error: unknown) => ({
         partitions: [],
         trimmed: [],
+        skipped: [],
         exact: false,
         problem: `kdr could not compare the records that were copied back: ${errorMessage(error)}`,
       }))
@@ -141,8 +147,12 @@ export const findLateWrites = (move: PairMove): Decision<LateWrites> =>
     summary: ({ problem }) => problem ?? 'kdr has found no record of another producer',
   })
 
-const describeTrimmed = (trimmed: readonly string[]): string =>
-  `the copies in ${joinTruncated(trimmed)} whose originals are deleted`
+/** Describes the copies that kdr has not compared, or returns null if it has compared all. */
+const describeUncomparedCopies = ({ trimmed, skipped }: LateWrites): string | null =>
+  compact([
+    trimmed.length > 0 && `the copies in ${joinTruncated(trimmed)} whose originals are deleted`,
+    skipped.length > 0 && `the contents of the copies in ${joinTruncated(skipped)}, whose number is right`,
+  ]).join('; ') || null
 
 /**
  * Builds the step that reports the late writes as a possible loss. It is separate from `findLateWrites`, because a
@@ -156,14 +166,19 @@ export const judgeLateWrites = (late: Decision<LateWrites>): Step =>
     budget: SHORT_BUDGET,
     resolve: async () => ({ target: late.value() }),
     warning: ({ problem }) => problem !== null && { toDo: 'check the records that were written during the failback' },
-    summary: ({ problem }) => (problem === null ? 'none has' : 'NOT VERIFIED'),
-    coverage: (_, { trimmed }) =>
-      trimmed.length === 0
-        ? { extent: 'all', what: 'the records that were copied back' }
-        : { extent: 'nothing', what: describeTrimmed(trimmed) },
-    loss: (_, { problem, trimmed }) =>
-      buildLossFinding('mirror', 'both logs', {
-        doubts: compact([problem]),
-        ...(trimmed.length > 0 && { unchecked: describeTrimmed(trimmed) }),
-      }),
+    summary: (found) => {
+      if (found.problem !== null) return 'NOT VERIFIED'
+      return describeUncomparedCopies(found) === null ? 'none has' : 'none has, among the compared records'
+    },
+    coverage: (_, found) => {
+      const what = describeUncomparedCopies(found)
+      return what === null ? { extent: 'all', what: 'the records that were copied back' } : { extent: 'nothing', what }
+    },
+    loss: (_, found) => {
+      const unchecked = describeUncomparedCopies(found)
+      return buildLossFinding('mirror', 'both logs', {
+        doubts: compact([found.problem]),
+        ...(unchecked !== null && { unchecked }),
+      })
+    },
   })

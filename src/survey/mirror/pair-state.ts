@@ -151,7 +151,7 @@ const MAX_SAMPLED_PARTITIONS = 500
 
 /**
  * Finds the partitions whose copy lacks a record older than `limit`. Heartbeats cannot show that, because they cover
- * only the task that copies them.
+ * only the task that copies them. `omitted` counts the partitions that kdr has not looked at.
  */
 const findStalledPartitions = async (
   link: MirrorLink,
@@ -163,6 +163,7 @@ const findStalledPartitions = async (
   const sampleEvery = Math.ceil(partitions.length / MAX_SAMPLED_PARTITIONS)
   // The records of a mirror with transforms cannot be compared, because it may change or drop them.
   let behind = settings?.transforms === true ? [] : partitions.filter((_, at) => at % sampleEvery === 0)
+  const omitted = partitions.length - behind.length
   const toCopy = ({ topic, partition }: TopicPartition) => ({ topic: toTargetTopic(route, topic), partition })
   const logs = await describeMirrorLogs(source, behind, signal)
   const dueTime = clock.now() - limit
@@ -191,7 +192,7 @@ const findStalledPartitions = async (
     attempts: 2,
     signal,
   })
-  return { stalled: stillBehind.map(formatPartition), compared: compared.size }
+  return { stalled: stillBehind.map(formatPartition), compared: compared.size, omitted }
 }
 
 /** Lists those of these topics that have a transactional producer. A leader remembers a producer for a day. */

@@ -50,7 +50,15 @@ const PairRecordSchema = v.object({
     v.object({ ...PARTITION_ENTRIES, from: OffsetSchema, to: v.nullable(OffsetSchema), records: v.number() }),
   ),
   copiedBack: v.optional(
-    v.array(v.object({ ...PARTITION_ENTRIES, from: OffsetSchema, to: OffsetSchema, seed: OffsetSchema })),
+    v.array(
+      v.object({
+        ...PARTITION_ENTRIES,
+        from: OffsetSchema,
+        to: OffsetSchema,
+        seed: OffsetSchema,
+        isSkipped: v.optional(v.literal(true)),
+      }),
+    ),
     [],
   ),
   fencedTopics: v.optional(v.array(v.string()), []),

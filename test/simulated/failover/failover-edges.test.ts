@@ -261,3 +261,12 @@ it('a failback removes the DENY ACLs that blocked writes, also for a topic that 
   await move(pair, 'failback')
   expect([...(pair.a.security.acls?.values() ?? [])]).toEqual([APP_ACL, own])
 })
+
+it('does not report no loss after a failback that has only counted the many copies of a partition', async () => {
+  const pair = await failOverAndReturn(await openPair())
+  for (let count = 0; count <= 100_000; count += 1) appendRecord(pair.b, 'busy', 0, 'key', `${count}`)
+  const { verdict } = await move(pair, 'failback')
+  const what = 'the contents of the copies in busy-0, whose number is right'
+  expect(verdict.coverage).toContainEqual({ extent: 'nothing', what })
+  expect(verdict.loss).toMatchObject({ kind: 'unknown', why: expect.stringContaining(`not checked: ${what}`) })
+})

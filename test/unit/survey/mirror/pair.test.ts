@@ -325,6 +325,20 @@ describe('kdr readiness on a primary and a standby cluster', () => {
     expect(await listIssues()).toEqual({})
   })
 
+  it('says how many partitions of a large cluster it has not compared with their copies', async () => {
+    const { a, b, ports } = openPair()
+    const readLagCheck = async () => {
+      const facts = makeReadyFacts({ pair: known(await readPairFacts(ports, 1000, NO_ABORT), 'test') })
+      return checkReadiness(facts, []).find(({ id }) => id === 'mirror-lag')
+    }
+    expect(await readLagCheck()).toMatchObject({ result: 'PASS', evidence: expect.not.stringContaining('not checked') })
+    for (let count = 1; count < 600; count += 1) for (const side of [a, b]) side.log(`topic${count}`)
+    expect(await readLagCheck()).toMatchObject({
+      result: 'PASS',
+      evidence: expect.stringContaining('not checked: the records of 300 partitions'),
+    })
+  })
+
   it('reports every mirror check as unknown while the standby does not answer', async () => {
     const { b, ports } = openPair()
     b.isDown = true

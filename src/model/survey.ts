@@ -287,6 +287,8 @@ export interface Survey {
   readonly writeTest?: WriteTest
   /** The lasting disagreements of the servers. Omitted without the aspect `agreement`, or if kdr has found none. */
   readonly disagreements?: readonly Disagreement[]
+  /** How many partitions of a large cluster the search for disagreements has left out. Omitted if none. */
+  readonly uncomparedPartitions?: number
   /** The checks whose reads have failed, where an optional field cannot say so. Omitted if there are none. */
   readonly unfinishedChecks?: readonly UnfinishedCheck[]
   /** The features that the cluster offers. They are read if kdr has no platform, and whenever `contents` is read. */

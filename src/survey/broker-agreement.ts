@@ -2,7 +2,7 @@
 // that has applied most of the metadata log, and checks that all follow that log. quorum-consistency.ts finds a quorum
 // that has lost most of its metadata; this file finds single items.
 
-import { compact, groupBy, parseJsonObject, pick, unique } from '../collections.ts'
+import { compact, groupBy, parseJsonObject, pick, sumBy, unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue } from '../model/known.ts'
 import { formatPartition, isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView } from '../model/quorum.ts'
@@ -94,6 +94,12 @@ const selectTopics = ({ partitions }: MetadataView): readonly string[] | null =>
   return unique(Array.from({ length: MAX_COMPARED_PARTITIONS }, (_, at) => partitions.row(at).topic))
 }
 
+const countUncomparedPartitions = (metadata: MetadataView): number => {
+  const { partitions } = metadata
+  const topics = selectTopics(metadata)
+  return topics === null ? 0 : partitions.size - sumBy(topics, (topic) => [...partitions.rowsOf(topic)].length)
+}
+
 interface Comparison {
   readonly context: SurveyContext
   readonly metadata: MetadataView
@@ -173,7 +179,7 @@ export const readDisagreements = async (
   context: SurveyContext,
   { coordination, metadata }: Pick<DiscoveryResult, 'coordination' | 'metadata'>,
   brokers: Survey['brokers'],
-): Promise<Pick<Survey, 'disagreements'>> => {
+): Promise<Pick<Survey, 'disagreements' | 'uncomparedPartitions'>> => {
   const {
     kafka: { brokerMetadata },
     coordination: zk,
@@ -201,10 +207,14 @@ export const readDisagreements = async (
     },
   )
   noteIfUnread(context, 'whether all servers have the same metadata', found)
-  if (!found.known || found.value.length === 0) return {}
+  if (!found.known) return {}
+  const uncomparedPartitions = countUncomparedPartitions(metadata.value)
+  const omitted = uncomparedPartitions === 0 ? {} : { uncomparedPartitions }
+  if (found.value.length === 0) return omitted
 
   const alike = [...groupBy(found.value, ({ item, theirs }) => `${item} ${theirs}`).values()]
   return {
+    ...omitted,
     disagreements: alike.map((same) => ({
       ...pick(same[0] as Difference, ['item', 'theirs', 'reference', 'expected']),
       brokers: same.map(({ broker }) => broker).sort((a, b) => a - b),

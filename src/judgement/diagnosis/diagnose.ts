@@ -28,6 +28,7 @@ import {
   type Survey,
   withDiagnosisReason,
 } from '../../model/survey.ts'
+import { plural } from '../../units.ts'
 import { formatManualRepair } from '../brokers/classify-failure.ts'
 import { adviseLateRollback, describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
 import { describeMixedVersions } from '../brokers/versions.ts'
@@ -104,9 +105,18 @@ const buildHealthyDiagnosis = (
 const selectRules = (survey: Survey, { rows }: DiagnosisTable): readonly DiagnosisTableRule[] =>
   isQuorumHidden(survey) ? rows.filter(({ layer }) => layer !== 'quorum') : rows
 
-/** Lists what a diagnosis of this cluster cannot cover, because the cluster does not offer it. */
-export const listNotChecked = (survey: Survey): readonly string[] =>
-  describeLacks(
+/** Lists what the survey has left out because of the cluster's size. */
+export const listSizeOmissions = ({ uncomparedPartitions: count }: Survey) =>
+  compact([
+    count !== undefined && {
+      what: `the brokers' agreement on ${plural(count, 'partition')}`,
+      why: 'in a large cluster, kdr compares only the first topics',
+    },
+  ])
+
+/** Lists what a diagnosis of this cluster cannot cover, because the cluster does not offer it or is too large. */
+export const listNotChecked = (survey: Survey): readonly string[] => [
+  ...describeLacks(
     survey,
     compact<Capability>([
       isQuorumHidden(survey) && 'quorum',
@@ -114,7 +124,9 @@ export const listNotChecked = (survey: Survey): readonly string[] =>
       'minIsr',
       !survey.transactions.known && 'transactions',
     ]),
-  )
+  ),
+  ...listSizeOmissions(survey).map(({ what, why }) => `${what}: ${why}`),
+]
 
 /**
  * Builds the diagnosis for the rule that matched. If the recovery that it would advise refuses to run, the reason for

@@ -2,6 +2,7 @@
 // person can repeat each check, and the step that journals a part's report.
 
 import { type Decision, decide } from '../../engine/step.ts'
+import { listSizeOmissions } from '../../judgement/diagnosis/diagnose.ts'
 import {
   computeOverallGrade,
   DEFAULT_HEALTH_THRESHOLDS,
@@ -275,7 +276,8 @@ export const buildVerifyStep = (
         ...check,
         commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input),
       }))
-      return { target: { part, checks: reported, notChecked, inventory, groups, load } }
+      const omitted = found && part === 'system' ? listSizeOmissions(found.survey) : []
+      return { target: { part, checks: reported, notChecked: [...notChecked, ...omitted], inventory, groups, load } }
     },
     preview: () => title.toLowerCase(),
     summary: ({ checks }) => summarizeChecks(checks),

@@ -1,5 +1,6 @@
 // The comparison of each broker's metadata with the other servers. Simulated brokers share one view, so a test bends it.
 import { describe, expect, it } from 'vitest'
+import { listNotChecked } from '../../../src/judgement/diagnosis/diagnose.ts'
 import { DIAGNOSIS_ASPECTS } from '../../../src/model/survey.ts'
 import type { BrokerMetadata } from '../../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../../src/scenarios/shared/diagnose.ts'
@@ -57,4 +58,20 @@ it.each([
   expect(survey.disagreements ?? []).toMatchObject(found)
   // The controllers may have lost their metadata, so that doubt comes before the advice to restart the broker.
   expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'unknown', next: [] })
+})
+
+it.each([
+  [1, []],
+  [3000, [expect.stringMatching(/^the brokers' agreement on 7 partitions: /)]],
+])('says what it has not compared behind a topic of %i partitions', async (partitions, notChecked) => {
+  const topics = [
+    { name: 'a', partitions },
+    { name: 'b', partitions: 7 },
+  ]
+  const { ports, endpoints } = openSimulation({ mode: 'kraft', topics })
+  const kafka = { ...ports.kafka, brokerMetadata: async () => ({ brokers: [1, 2, 3], topics: [] }) }
+  const observe = createSurveyTaker({ ...ports, kafka }, { endpoints, zookeeper: [], deadline: seconds(8) })
+  const survey = await observe(DIAGNOSIS_ASPECTS, null, NO_ABORT)
+  expect(diagnoseCluster(survey).verdict).toBe('healthy')
+  expect(listNotChecked(survey)).toEqual(notChecked)
 })

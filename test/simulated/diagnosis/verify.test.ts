@@ -130,6 +130,17 @@ describe('kdr verify', () => {
     expect(findEffectsWithoutIntent(simulation)).toEqual([])
   })
 
+  it('says on how many partitions of a large cluster it has not compared the brokers', async () => {
+    const topics = [
+      { name: 'a', partitions: 3000 },
+      { name: 'b', partitions: 7 },
+    ]
+    const simulation = openSimulation({ mode: 'kraft', topics })
+    const kafka = { ...simulation.ports.kafka, brokerMetadata: async () => ({ brokers: [1, 2, 3], topics: [] }) }
+    const { parts } = await verify(simulation, { ports: { kafka }, options: { parts: ['system'] } })
+    expect(parts[0]?.notChecked.map(({ what }) => what)).toContain("the brokers' agreement on 7 partitions")
+  })
+
   it('fails if a partition is under-replicated while every node runs', async () => {
     const simulation = await stage({ faults: { slowCatchUp: { by: hours(5), times: 1 } } })
     await simulation.faults.inject('stop-broker', { broker: 3 }, NO_ABORT)

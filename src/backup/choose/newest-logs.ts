@@ -57,8 +57,8 @@ export const toBackedUpLogs = (manifest: ArchiveManifest): BackedUpLogs => {
 export type NewestBackupFinder = (clusterId: string, signal: AbortSignal) => Promise<BackedUpLogs | null>
 
 /**
- * Each backup with --topic may be a chain of its own. Before this many backups, kdr therefore reads only the chains of
- * the whole cluster, which have a generation (see chain-ids.ts).
+ * A store may have thousands of backups with --topic. Once kdr has read this many backups, it goes on only with the
+ * chains of the whole cluster, which have a generation (see chain-ids.ts).
  */
 const MAX_PARTIAL_READS = 20
 

@@ -76,6 +76,7 @@ export interface TopicPartition {
  * - The leader answers `high-watermark`, `last-stable` and `log-start`.
  * - The leader also answers `latest-time`, with the record that has the latest timestamp (Kafka 3.0 and later), and
  *   `since`, with the first record of that time or later. An offset of -1 means that there is none.
+ * - `since-each` is `since` with one time for each partition, in their order.
  * - `local-…` asks one broker about its own log (replica id -2), with or without a leader. Before Kafka 3.0 this works
  *   only for partitions without a leader.
  * - `local-epoch` asks for the record with the latest timestamp, and only its epoch has a meaning; an empty log has
@@ -85,6 +86,7 @@ export type OffsetQuery =
   | { readonly kind: 'high-watermark' | 'last-stable' | 'log-start' }
   | { readonly kind: 'latest-time' }
   | { readonly kind: 'since'; readonly time: Instant }
+  | { readonly kind: 'since-each'; readonly times: readonly Instant[] }
   | { readonly kind: 'local-end' | 'local-start' | 'local-epoch'; readonly broker: number }
 
 export interface OffsetResult extends TopicPartition {

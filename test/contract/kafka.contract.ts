@@ -284,6 +284,14 @@ const testRecords = (get: () => ClusterSubject): void => {
     expect(latest?.timestamp).toBe(Math.max(...times))
     expect(await ask({ kind: 'since', time: 0 })).toEqual({ offset: 0n, timestamp: times[0] })
     expect(await ask({ kind: 'since', time: Math.max(...times) + 1 })).toEqual({ offset: -1n, timestamp: undefined })
+    expect(await ask({ kind: 'since-each', times: [0] })).toEqual({ offset: 0n, timestamp: times[0] })
+    const ownTimes = { kind: 'since-each', times: [0, Math.max(...times) + 1] } as const
+    const [, second] = await get().ports.kafka.offsets(
+      ownTimes,
+      [{ topic: TOPIC, partition: 1 }, FIRST_PARTITION],
+      newDeadline(get()),
+    )
+    expect(second && requireKnown(second.offset)).toBe(-1n)
   })
 
   it('reports the offset of a missing partition as unknown, and still returns the others', async () => {

@@ -167,17 +167,22 @@ const readOffsetByTime = async (
   return { ...at, offset, leaderEpoch: record?.epoch ?? null, ...omitUndefined({ timestamp: record?.timestamp }) }
 }
 
-/** Answers ListOffsets. A request that names a broker asks that broker's own replica, and any other asks the leader. */
+/**
+ * Answers ListOffsets for the partition at this index of a request. A request that names a broker asks that broker's own
+ * replica, and any other asks the leader.
+ */
 export const handleListOffsets = async (
   cluster: SimCluster,
   request: OffsetQuery,
   at: TopicPartition,
+  index: number,
   signal: AbortSignal,
 ): Promise<OffsetResult> => {
   const leaderEpoch = cluster.partition(at.topic, at.partition)?.epoch ?? null
   if (request.kind === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
   if (request.kind === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
   if (request.kind === 'since') return readOffsetByTime(cluster, request.time, at, signal)
+  if (request.kind === 'since-each') return readOffsetByTime(cluster, request.times[index] ?? Infinity, at, signal)
 
   const readFromLeader = (kind: SimOffsetKind) => (partition: SimPartition) =>
     known(BigInt(getLeaderOffset(cluster, kind, partition)), `ListOffsets from broker ${partition.leader}`)

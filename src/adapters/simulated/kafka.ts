@@ -397,7 +397,7 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
     call(
       'kafka.offsets',
       signal,
-      () => Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal))),
+      () => Promise.all(partitions.map((at, index) => handleListOffsets(cluster, question, at, index, signal))),
       question.kind === 'local-start' ? 0 : undefined,
     ),
   endOfEpoch: (partitions, signal) =>

@@ -3,7 +3,7 @@
 import { known, unknown, unknownBecause } from '../../../model/known.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { EpochEndResult, OffsetQuery, OffsetResult, TopicPartition } from '../../../ports/kafka.ts'
-import type { Millis } from '../../../units.ts'
+import type { Instant, Millis } from '../../../units.ts'
 import type { BrokerRoute, ClusterClient } from '../connection/cluster.ts'
 import {
   isOfferedOrUnreachable,
@@ -91,6 +91,8 @@ const TIMESTAMP_BY_QUERY = {
   'last-stable': LATEST_TIMESTAMP,
   'log-start': EARLIEST_TIMESTAMP,
   'latest-time': MAX_TIMESTAMP,
+  // Each partition has a timestamp of its own, which replaces this one.
+  'since-each': FAR_FUTURE_MS,
   'local-end': LATEST_TIMESTAMP,
   'local-start': EARLIEST_TIMESTAMP,
   // With LATEST, a replica would answer with the epoch of its last leader (Partition.fetchOffsetForTimestamp), not with
@@ -104,6 +106,9 @@ const toListOffsetsFields = (query: OffsetQuery) => ({
   isolation: query.kind === 'last-stable' ? READ_COMMITTED : READ_UNCOMMITTED,
   timestamp: query.kind === 'since' ? BigInt(query.time) : TIMESTAMP_BY_QUERY[query.kind],
 })
+
+const addTimestamps = (partitions: readonly TopicPartition[], times: readonly Instant[]): readonly TopicPartition[] =>
+  partitions.map(({ topic, partition }, at) => ({ topic, partition, timestamp: BigInt(times[at] ?? FAR_FUTURE_MS) }))
 
 /**
  * Searches for the latest records on a broker before Kafka 3.0. That takes about 50 requests, so kdr does it only for
@@ -185,7 +190,7 @@ export const listPartitionOffsets = async (
       ? await listLocalOffsets(cluster, query, partitions, signal)
       : await requestFromLeaders(
           cluster,
-          partitions,
+          query.kind === 'since-each' ? addTimestamps(partitions, query.times) : partitions,
           ListOffsets,
           (rows) => ({ ...toListOffsetsFields(query), partitions: rows }),
           signal,

@@ -225,6 +225,8 @@ const judgeLog = (one: LogFindings): LogContinuation => {
     return { kind: 'cut', kept, isExact: isProven || kept <= log.logStart, mayRepeatEpochs: !isCutInNewEpoch(one) }
   }
   if (evidence === 'unanswered') return { kind: 'unread', part: 'records', why: 'its leader did not answer' }
+  if (evidence === 'skipped' && one.newer !== undefined)
+    return { kind: 'unread', part: 'records', why: 'too many logs have to be compared' }
   if (!epochEnd.known) return { kind: 'unread', part: 'epoch', why: epochEnd.why }
   return evidence === 'same' ? CONFIRMED : UNCONFIRMED
 }

@@ -38,9 +38,18 @@ export const readValues = ({ state }: Cluster, topic: string): readonly string[]
   return partition ? state.getLog(partition.leader, partition).records.map(({ value }) => String(value)) : []
 }
 
-/** Cuts every replica of these topics at `end`, under a new leader epoch. The result attaches the old disks again. */
-export const truncate = ({ state }: Pick<Cluster, 'state'>, topics: readonly string[], end: number) => {
-  const partitions = topics.flatMap((topic) => state.topics.get(topic)?.partitions ?? [])
+/**
+ * Cuts every replica of these topics, or `only` of some partitions, at `end`, under a new leader epoch. The result
+ * attaches the old disks again.
+ */
+export const truncate = (
+  { state }: Pick<Cluster, 'state'>,
+  topics: readonly string[],
+  end: number,
+  only?: readonly number[],
+) => {
+  const all = topics.flatMap((topic) => state.topics.get(topic)?.partitions ?? [])
+  const partitions = all.filter(({ index }) => only?.includes(index) ?? true)
   const logs = partitions.flatMap((partition) => partition.replicas.map((id) => state.getLog(id, partition).records))
   const tails = logs.map((records) => records.splice(end))
   for (const partition of partitions) partition.epoch += 1

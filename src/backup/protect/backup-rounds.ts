@@ -347,7 +347,7 @@ export class BackupRounds {
 
     const [pause, { showsNoReset }] = [this.#pause, this.#resets]
     const reason =
-      pause?.judge(plan, extent, { notes: await this.#readNotes(signal), showsNoReset }, ports.clock.now()) ?? null
+      pause && (await pause.judge(ports, plan, extent, { notes: await this.#readNotes(signal), showsNoReset }, signal))
     this.#opened = reason?.opened ?? null
     if (pause === null || reason === null) {
       if (status.state === 'paused') await this.#reportResumption(signal)
@@ -396,10 +396,8 @@ export class BackupRounds {
       const loss =
         describeNewIds(before, extent, wasWatched) ??
         (mayHaveShrunk ? await this.#describeShrunkenCluster(last, extent, signal) : null)
-      if (loss !== null) {
-        const chain = (await openBackupChain(store, last.name, null, signal)).map(({ manifest }) => manifest)
-        this.#pause = new LossPause(last, chain, before, loss)
-      }
+      if (loss !== null)
+        this.#pause = new LossPause(last, await openBackupChain(store, last.name, null, signal), before, loss)
     }
 
     const [isLost, { name }] = [this.#pause !== null, getOriginal(last)]

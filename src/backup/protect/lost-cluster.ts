@@ -1,12 +1,10 @@
-// Shows how far a restore has brought back a cluster that has lost its data. Until then, kdr protect pauses, because a
-// backup of the empty or half restored cluster would become `latest`. The functions compare topic ids and sums of end
-// offsets, and are pure.
+// Shows whether a cluster has been rebuilt. After a loss, kdr protect pauses, because a backup of the empty or half
+// restored cluster would become `latest`. The functions compare topic ids and sums of end offsets, and are pure.
 import { STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import { isMirrorStateTopic } from '../../model/pair/mirror.ts'
-import { formatPartition } from '../../model/partitions.ts'
 import { isToolTopic } from '../../model/tool-topics.ts'
 import type { PartitionReadPlan } from '../create/end-offsets.ts'
-import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
+import type { TopicBackup } from '../format/manifest.ts'
 
 /** The id of each topic, and the sum of its end offsets. The sum is null if a partition has not answered. */
 type TopicExtents = ReadonlyMap<string, { readonly id: string | null; readonly end: number | null }>
@@ -30,7 +28,7 @@ export const isRestoredTopic = (topic: string): boolean =>
 
 /**
  * Sums up the end offsets by topic, from a backup's manifest or its plan. An `excluded` topic, whose records are not
- * backed up, gets an infinite sum, so that it never counts as lacking records.
+ * backed up, gets an infinite sum, so that it never counts as shrunken.
  */
 export const measureCluster = (
   clusterId: string | null,
@@ -68,35 +66,3 @@ export const toClusterIds = ({ clusterId, topics }: ClusterExtent) => ({
   clusterId,
   topics: Array.from(topics, ([name, { id }]) => ({ name, id })),
 })
-
-/**
- * Returns, for each topic with records, the sum of end offsets that it has at least after a restore of this chain. If a
- * partition has holes between its offsets, the restore numbers its records from 0, so it ends at their count.
- */
-export const computeRestoredEnds = (chain: readonly ArchiveManifest[]): ReadonlyMap<string, number> => {
-  const stored = new Map<string, { readonly records: number; readonly first: number }>()
-  const ends = new Map<string, number>()
-  for (const manifest of chain) {
-    const findNextStart = createNextStartFinder(manifest)
-    // Only the topics of the last backup are restored, so each backup starts the sums again.
-    ends.clear()
-    for (const row of manifest.partitions) {
-      const key = `${formatPartition(row)} ${row.topicId}`
-      const before = stored.get(key) ?? { records: 0, first: Number(row.start) }
-      // The next backup may read the end of this one again. Those offsets are subtracted, so that none counts twice.
-      const records = before.records + Math.max(0, row.records - (Number(row.end) - Number(findNextStart(row))))
-      const hasHoles = records < Number(row.end) - before.first
-      stored.set(key, { ...before, records })
-      if (records > 0 && isRestoredTopic(row.topic))
-        ends.set(row.topic, (ends.get(row.topic) ?? 0) + (hasHoles ? records : Number(row.end)))
-    }
-  }
-  return ends
-}
-
-/** Returns the topics that lack records of the backup. */
-export const listUnrestoredTopics = (
-  restoredEnds: ReadonlyMap<string, number>,
-  current: ClusterExtent,
-): readonly string[] =>
-  [...restoredEnds].flatMap(([topic, end]) => ((current.topics.get(topic)?.end ?? -1) >= end ? [] : [topic]))

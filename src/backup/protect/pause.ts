@@ -4,15 +4,24 @@
 // Without such a note, the cluster must have the records and groups of its last backup again. That covers restores by
 // an older kdr, from a copy of the store, or of one topic after another.
 import { advise, type Message } from '../../model/advice.ts'
+import type { Clock } from '../../ports/clock.ts'
 import { type Instant, minutes, parseInstant, plural } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { findLoadingTopics } from '../create/loading-topics.ts'
-import type { ArchiveManifest, BackupManifest } from '../format/manifest.ts'
+import type { BackupManifest } from '../format/manifest.ts'
 import { getOriginal } from '../read/links.ts'
 import { isReset } from '../resets/noted-losses.ts'
 import { type ResetNote, type RestoreNote, selectRestoreNotes } from '../resets/notes.ts'
+import {
+  type BackedUpLog,
+  checkReturnedRecords,
+  type LogReader,
+  listBackedUpLogs,
+  mayBeBack,
+} from '../resets/returned-records.ts'
 import { isUserTopic, sharesTopic } from '../resets/states.ts'
-import { type ClusterExtent, computeRestoredEnds, listUnrestoredTopics, toClusterIds } from './lost-cluster.ts'
+import type { RestoreArchive } from '../restore/options.ts'
+import { type ClusterExtent, isRestoredTopic, toClusterIds } from './lost-cluster.ts'
 import type { OpenedTopics } from './opened-topics.ts'
 
 /**
@@ -53,8 +62,9 @@ export class LossPause {
   readonly backup: BackupManifest
   readonly #loss: string
   readonly #before: ClusterExtent
-  /** For each topic, the sum of its partitions' end offsets that it must reach to count as restored without a note. */
-  readonly #restoredEnds: ReadonlyMap<string, number>
+  /** The logs with records that a restore of that backup brings back, and their topics. */
+  readonly #logs: readonly BackedUpLog[]
+  readonly #filled: ReadonlySet<string>
   readonly #groups: readonly string[]
   /** The ids of the topics that kdr has seen a restore load. */
   readonly #seenLoading = new Set<string | null | undefined>()
@@ -63,12 +73,14 @@ export class LossPause {
   /** Stays set when clients write to the emptied logs. A recovery that has counted this loss may restore next. */
   #wasEmptied = false
 
-  constructor(backup: BackupManifest, chain: readonly ArchiveManifest[], before: ClusterExtent, loss: string) {
+  constructor(backup: BackupManifest, chain: readonly RestoreArchive[], before: ClusterExtent, loss: string) {
     this.backup = backup
     this.#loss = loss
     this.#before = before
-    this.#restoredEnds = computeRestoredEnds(chain)
-    this.#groups = chain.at(-1)?.consumer_groups ?? []
+    const manifest = chain.at(-1)?.manifest
+    this.#logs = listBackedUpLogs(chain, manifest?.topics.filter(isRestoredTopic) ?? [])
+    this.#filled = new Set(this.#logs.map(({ topic }) => topic))
+    this.#groups = manifest?.consumer_groups ?? []
   }
 
   /** Whether the note is about a restore after this loss, and the cluster still has the topics that it restored. */
@@ -109,13 +121,34 @@ export class LossPause {
     return emptied.length > filled.length / 2
   }
 
-  /** Returns why the pause goes on, or null if it is over. */
-  judge(
+  /** Lists those of the `awaited` topics that lack records. Records that have expired since do not prolong the pause. */
+  async #listShortTopics(
+    kafka: LogReader,
+    { metadata }: BackupPlan,
+    isAwaited: (topic: string) => boolean,
+    signal: AbortSignal,
+  ) {
+    const present = new Map(
+      metadata.topics.map(({ name, id, partitions, configs }) => [
+        name,
+        { id, partitions, isCompacted: configs?.['cleanup.policy']?.includes('compact') === true },
+      ]),
+    )
+    // The records of an excluded topic are not backed up, so they cannot spoil the next backup.
+    const excluded = new Set(metadata.excludedTopics?.map(({ name }) => name))
+    const logs = this.#logs.filter(({ topic }) => isAwaited(topic) && !excluded.has(topic))
+    const returned = await checkReturnedRecords(kafka, present, logs, signal)
+    return [...returned].flatMap(([topic, own]) => (own.every(mayBeBack) ? [] : topic))
+  }
+
+  /** Returns why the pause goes on, or null if it is over. Throws Kafka's errors. */
+  async judge(
+    { kafka, clock }: { readonly kafka: LogReader; readonly clock: Clock },
     plan: BackupPlan,
     cluster: ClusterExtent,
     { notes, showsNoReset }: StoreFindings,
-    now: Instant,
-  ): PauseReason | null {
+    signal: AbortSignal,
+  ): Promise<PauseReason | null> {
     if (this.#isAccepted(notes, cluster)) return null
     const getId = (topic: string) => cluster.topics.get(topic)?.id
     const loading = findLoadingTopics(plan.metadata.topics)
@@ -127,8 +160,10 @@ export class LossPause {
     if (showsNoReset && !awaitsRestore && cluster.clusterId === this.#before.clusterId) return null
 
     const pending = note && new Set(note.restore.pending)
-    const short = listUnrestoredTopics(this.#restoredEnds, cluster).filter((topic) => pending?.has(topic) ?? true)
-    const unfinished = [...loading].find((topic) => this.#restoredEnds.has(topic) && (pending?.has(topic) ?? true))
+    const isPending = (topic: string) => pending?.has(topic) ?? true
+    const short = await this.#listShortTopics(kafka, plan, isPending, signal)
+    const unfinished = [...loading].find((topic) => this.#filled.has(topic) && isPending(topic))
+    const now = clock.now()
     this.#loadedAt = short.length === 0 && unfinished === undefined ? (this.#loadedAt ?? now) : null
 
     const findLack = (): string | null => {
@@ -145,7 +180,7 @@ export class LossPause {
     // A topic whose load has ended is open even if it ends early, as it does with new offsets or --to-time.
     const closed = new Set([...short.filter((topic) => !this.#seenLoading.has(getId(topic))), ...loading])
     const topics = plan.topics.filter((topic) => cluster.topics.has(topic) && !closed.has(topic))
-    const hasOldTopic = topics.some((topic) => this.#restoredEnds.has(topic))
+    const hasOldTopic = topics.some((topic) => this.#filled.has(topic))
     const opened = hasOldTopic ? { after: getOriginal(this.backup).name, topics, cluster } : null
     return { lacking, isLoading: unfinished !== undefined, opened }
   }

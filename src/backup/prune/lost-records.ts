@@ -18,6 +18,7 @@ import {
 import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { isUserTopic, selectStateBackups } from '../resets/states.ts'
 import type { InventoriedBackup } from './inventory.ts'
+import { findUnreturnedRecords } from './unreturned-records.ts'
 import { findUnsavedRestores } from './unsaved-restores.ts'
 
 /** A backup whose chain stays because of a loss. */
@@ -84,10 +85,13 @@ const holdNewerBackups = (
 
 type TruncatedTopics = Awaited<ReturnType<typeof findTruncatedTopics>>
 
-/**
- * Holds the truncations between two backups that no note mentions, for example because an older kdr has made those
- * backups. The later backup stays too, because without it the next prune would not see the loss.
- */
+/** Holds a loss that only the `next` backup shows. That one stays too, or the next prune would not see the loss. */
+const holdWithEvidence = (backup: string, next: string, topics: LossHold['topics']): readonly LossHold[] => {
+  const hold = holdLostRecords(backup, topics)
+  return [hold, { ...hold, backup: next, why: `it shows that records of ${backup} were lost` }]
+}
+
+/** Holds the truncations between two backups that no note mentions, for example because an older kdr has made them. */
 const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote[]): readonly LossHold[] => {
   const mentions = notes
     .filter(({ kind, lacking }) => kind === 'truncated' || (kind === 'restored' && lacking === undefined))
@@ -104,8 +108,7 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
   })
   return [...groupBy(unnoted, ({ last }) => last.name)].flatMap(([name, found]) => {
     const topics = found.map(({ topic, topicId }) => ({ topic, id: topicId }))
-    const hold = holdLostRecords(name, topics)
-    return [hold, { ...hold, backup: found[0]?.next.name ?? name, why: `it shows that records of ${name} were lost` }]
+    return holdWithEvidence(name, found[0]?.next.name ?? name, topics)
   })
 }
 
@@ -153,7 +156,11 @@ export const findLossHolds = async (
   const truncated = new Map<string | null, TruncatedTopics>()
   for (const [id, own] of groupBy(backups, ({ cluster_id }) => cluster_id))
     truncated.set(id, await findTruncatedTopics(store, own, Number.POSITIVE_INFINITY, signal))
-  const holds = listHolds(notes, backups, truncated).toSorted((a, b) => Number(b.isOpenReset) - Number(a.isOpenReset))
+  const unreturned = await findUnreturnedRecords(store, notes, backups, signal)
+  const holds = [
+    ...listHolds(notes, backups, truncated),
+    ...unreturned.flatMap(({ backup, next, topics }) => holdWithEvidence(backup, next, topics)),
+  ].sort((a, b) => Number(b.isOpenReset) - Number(a.isOpenReset))
 
   // Until a backup follows a restore, its source stays, and so does every backup that would stay without it.
   const unsaved = await findUnsavedRestores(store, inventory, notes, signal)

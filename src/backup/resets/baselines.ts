@@ -3,14 +3,15 @@
 import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage } from '../../errors.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { DISASTER_WINDOW_MS, findTruncatedTopics } from '../choose/truncations.ts'
+import { DISASTER_WINDOW_MS, findTruncatedTopics, tryReadManifest } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { getGeneration, isSavedCopy } from '../read/chain-ids.ts'
 import { getOriginal, linkBackups, listChain } from '../read/links.ts'
 import { readManifestPair } from '../read/read-archive.ts'
-import { findNotedBackup } from './noted-losses.ts'
+import { findNotedBackup, hasFormerIds, listNotedLosses } from './noted-losses.ts'
 import { type ResetNote, selectClusterNotes } from './notes.ts'
 import { type EarlierLogs, listBackedUpTopics, listLoadedTopics } from './shrunken-logs.ts'
 import { isFileError, isUserTopic, listUserTopics, selectStateBackups } from './states.ts'
@@ -31,8 +32,8 @@ export interface BaselineSearch {
 
 type Baseline = EarlierLogs & { readonly at: Instant }
 
-/** Each schedule with --topic has a chain of its own. kdr compares this many of them. */
-const MAX_PARTIAL_CHAINS = 8
+/** Each backup with --topic begins a chain of its own. kdr always compares this many of them, and reads so many at once. */
+const NEWEST_PARTIAL_CHAINS = 8
 
 /** Every diagnosis reads the manifests of this many backups, so the number must stay small. */
 const MAX_SEARCHED_BACKUPS = 3
@@ -59,19 +60,38 @@ const findUnnotedTruncations = async (
 }
 
 /** Selects the last backup of each chain. An incomplete one may lack the very logs that were lost. */
-const selectLastBackups = (among: readonly BackupManifest[]): readonly BackupManifest[] => {
+const selectLastBackups = async ({ store, signal }: BaselineSearch, among: readonly BackupManifest[]) => {
   const chains = among.some((one) => getGeneration(one) > 0) ? [among] : groupBy(among, (one) => one.chain.id).values()
-  return [...chains]
-    .slice(-MAX_PARTIAL_CHAINS)
-    .flatMap((chain) => compact([chain.at(-1), chain.findLast(({ status }) => status === 'complete')]))
+  const lasts = Array.from(chains, (chain) =>
+    unique(compact([chain.at(-1), chain.findLast(({ status }) => status === 'complete')])),
+  ).reverse()
+  if (lasts.length <= NEWEST_PARTIAL_CHAINS) return lasts.flat()
+
+  // An older chain counts only if it has a topic that no newer one has, or if kdr cannot tell.
+  const manifests = await mapConcurrently(lasts, NEWEST_PARTIAL_CHAINS, ([last]) =>
+    tryReadManifest(store, last as BackupManifest, signal).then((manifest) => manifest?.topics),
+  )
+  const seen = new Set<string>()
+  return lasts.flatMap((backups, at) => {
+    const topics = manifests[at]
+    const isNeeded = at < NEWEST_PARTIAL_CHAINS || (topics?.some((topic) => !seen.has(topic)) ?? true)
+    for (const topic of topics ?? []) seen.add(topic)
+    return isNeeded ? backups : []
+  })
 }
 
 /** Selects the newest backups of the whole cluster, and the backups with --topic that have newer records. */
-const selectNewestBackups = (all: readonly BackupManifest[]): readonly BackupManifest[] => {
+const selectNewestBackups = async (search: BaselineSearch, all: readonly BackupManifest[]) => {
   const states = selectStateBackups(all)
   const partial = all.slice(all.indexOf(states.at(-1) as BackupManifest) + 1)
-  return [...selectLastBackups(states), ...selectLastBackups(partial)]
+  return [...(await selectLastBackups(search, states)), ...(await selectLastBackups(search, partial))]
 }
+
+/** If the old ids are back after a reset, only the backup from before it shows whether every log is back too. */
+const listBackupsBeforeUndoneResets = ({ notes, clusterId, table }: BaselineSearch, own: readonly BackupManifest[]) =>
+  listNotedLosses(notes, own).flatMap(({ note, backup, state }) =>
+    state === 'open' && hasFormerIds(note, { clusterId, topics: table.topics }) ? backup : [],
+  )
 
 /** Maps each topic to the newest restore that has written it, and whose id it still has. */
 const mapNewestLoads = ({ notes, clusterId, table }: BaselineSearch): ReadonlyMap<string, ResetNote> =>
@@ -102,12 +122,13 @@ export async function* listBaselines(search: BaselineSearch, unread: string[]): 
   const own = backups.filter((one) => one.cluster_id === clusterId && one.topics > 0 && !isSavedCopy(one))
   const states = new Set(selectStateBackups(own))
   const unnoted = await findUnnotedTruncations(search, [...states])
-  const newest = selectNewestBackups(own)
+  const newest = await selectNewestBackups(search, own)
   const compared = unique([
     ...newest,
-    ...(after === 'backup' ? selectNewestBackups(own.slice(0, -1)) : []),
+    ...(after === 'backup' ? await selectNewestBackups(search, own.slice(0, -1)) : []),
     ...own.filter((one) => getOriginal(one).name === uncompared),
     ...unnoted.map(({ backup }) => backup),
+    ...listBackupsBeforeUndoneResets(search, own),
   ]).toSorted((one, other) => own.indexOf(other) - own.indexOf(one))
 
   const loads = mapNewestLoads(search)

@@ -1,80 +1,101 @@
 // Finds the losses that keep the topic ids, as after emptied disks, an old snapshot or an unclean election. The leaders
 // show such a truncation only until the next backup, so from then on its note in the store is the evidence.
-import { groupBy } from '../../collections.ts'
+import { groupBy, sumBy } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { type BaselineSearch, listBaselines, toRestoreBaseline } from './baselines.ts'
 import { isReset, judgeNotedLoss, listLeftTopics, listNotedLosses, type NotedLoss } from './noted-losses.ts'
 import type { ResetNote, ShrunkenTopic } from './notes.ts'
-import { selectLackingTopics } from './records.ts'
+import { judgeLostTopic, mapLostOffsets, omitReturnedLogs, selectLostLogs } from './remaining-loss.ts'
+import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from './returned-records.ts'
 import { type LeaderPorts, measureTruncation, openChainUnlessDamaged } from './shrunken-logs.ts'
 
 export interface TruncationSearch extends BaselineSearch {
   readonly ports: LeaderPorts
 }
 
-/** Selects the topics whose records are not back. */
-const selectStillLacking = async (
+/** A topic whose records are not proven to be back. `left` is its loss without the partitions that are. */
+interface UnreturnedTopic {
+  readonly loss: ShrunkenTopic
+  readonly left: ShrunkenTopic
+  readonly state: 'lacking' | 'in-doubt'
+}
+
+/** Selects the topics whose records are not proven to be back. */
+const selectUnreturned = async (
   { store, ports, table, signal }: TruncationSearch,
   backup: BackupManifest,
   topics: readonly ShrunkenTopic[],
   opened?: readonly RestoreArchive[],
-): Promise<readonly ShrunkenTopic[]> => {
-  if (topics.length === 0) return topics
-  const chain = (opened ?? (await openChainUnlessDamaged(store, backup, signal))).map(({ manifest }) => manifest)
-  return selectLackingTopics(ports.kafka, table, chain, topics, signal)
+): Promise<readonly UnreturnedTopic[]> => {
+  if (topics.length === 0) return []
+  const chain = opened ?? (await openChainUnlessDamaged(store, backup, signal))
+  const names = topics.map(({ name }) => name)
+  const backedUp = groupBy(listBackedUpLogs(chain, names), ({ topic }) => topic)
+  const lost = topics.flatMap((loss) => selectLostLogs(loss, backedUp.get(loss.name) ?? []))
+  const returned = await checkReturnedRecords(ports.kafka, mapPresentTopics(table), lost, signal)
+  return topics.flatMap((loss) => {
+    const answers = returned.get(loss.name) ?? []
+    const state = judgeLostTopic(loss, answers)
+    return state === 'back' ? [] : { loss, state, left: omitReturnedLogs(loss, backedUp.get(loss.name) ?? [], answers) }
+  })
 }
 
 /**
  * Selects the topics that lack records which a restore had written. Their offsets are not those of the backup, so only
  * the restore's note can show that, unless a log was emptied and could be restored again.
  */
-const selectLackingLoads = async (
+const selectUnreturnedLoads = async (
   search: TruncationSearch,
   backup: BackupManifest,
   topics: readonly ShrunkenTopic[],
   measured: readonly ShrunkenTopic[],
-): Promise<readonly ShrunkenTopic[]> => {
+): Promise<readonly UnreturnedTopic[]> => {
   const stillCut = new Set(measured.flatMap(({ name, isEmptied }) => (isEmptied ? [] : name)))
   const others = topics.filter(({ name }) => !stillCut.has(name))
-  const lacking = new Set(await selectStillLacking(search, backup, others))
-  return topics.filter((topic) => stillCut.has(topic.name) || lacking.has(topic))
+  const unreturned = new Map((await selectUnreturned(search, backup, others)).map((topic) => [topic.loss, topic]))
+  return topics.flatMap((loss): UnreturnedTopic | [] =>
+    stillCut.has(loss.name) ? { loss, left: loss, state: 'lacking' } : (unreturned.get(loss) ?? []),
+  )
 }
 
-/** Selects the topics of a noted loss whose records are not back. */
+/** Selects the topics of a noted loss whose records are not proven to be back. */
 const selectStillLost = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
   const { store, notes, ports, table, signal } = search
   const topics = note.truncation?.topics ?? []
   const load = notes.find(({ kind, at, restore }) => at === note.lastSeenAt && (kind === 'loaded' || restore))
   const baseline = load && toRestoreBaseline(search, load)
-  if (!baseline) return selectStillLacking(search, backup, topics)
+  if (!baseline) return selectUnreturned(search, backup, topics)
   const { truncation } = await measureTruncation({ ...ports, store }, table.topics, baseline, signal)
-  return selectLackingLoads(search, backup, topics, truncation.topics)
+  return selectUnreturnedLoads(search, backup, topics, truncation.topics)
 }
 
-/** Each topic costs several requests. */
-const MAX_CHECKED_SUSPECTS = 64
+/** Stands for a loss in any partition of this topic. */
+const toWholeTopic = (name: string, id: string | null = null): ShrunkenTopic => ({
+  name,
+  id,
+  lost: 0,
+  partitions: [],
+  isEmptied: false,
+})
 
 /**
  * Whether a topic that this loss may have hit is not seen to have its records. A deleted topic does not count, because
  * the prune keeps its last backup anyway.
  */
 const hasLackingSuspect = async (search: TruncationSearch, { note, backup }: NotedLoss): Promise<boolean> => {
-  const topics = (note.truncation?.suspected ?? [])
-    .filter((name) => search.table.topic(name) !== undefined)
-    .map((name): ShrunkenTopic => ({ name, id: null, lost: 0, partitions: [], isEmptied: false }))
-  return topics.length > MAX_CHECKED_SUSPECTS || (await selectStillLacking(search, backup, topics)).length > 0
+  const names = (note.truncation?.suspected ?? []).filter((name) => search.table.topic(name) !== undefined)
+  const topics = names.map((name) => toWholeTopic(name))
+  return (await selectUnreturned(search, backup, topics)).length > 0
 }
 
 /** Selects the topics that a restore has left short or for later, and that no later one has replaced and filled. */
 const selectStillUnrestored = async (search: TruncationSearch, { note, backup }: NotedLoss) => {
   const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
-  const topics = listLeftTopics(note).map(
-    (name): ShrunkenTopic => ({ name, id: ids.get(name) ?? null, lost: 0, partitions: [], isEmptied: false }),
-  )
+  const topics = listLeftTopics(note).map((name) => toWholeTopic(name, ids.get(name)))
   const unchanged = topics.filter(({ name, id }) => search.table.topic(name)?.id === id)
-  return unchanged.length > 0 ? unchanged : selectStillLacking(search, backup, topics)
+  return unchanged.length > 0 ? unchanged : (await selectUnreturned(search, backup, topics)).map(({ loss }) => loss)
 }
 
 export interface Truncation extends NotedLoss {
@@ -82,7 +103,7 @@ export interface Truncation extends NotedLoss {
   readonly isNoted: boolean
   /** The topics that still lack records. With none, the truncation is over. */
   readonly lacking: readonly ShrunkenTopic[]
-  /** Set if `lacking` is empty, but a topic that the loss may have hit too is not seen to have its records. */
+  /** Set if `lacking` is empty, but a topic or partition that the loss may have hit too is not seen to have its records. */
   readonly isInDoubt?: boolean
   /** Set if these records were written during an earlier loss, and have gone with the return of the old disks. */
   readonly isDisplaced?: boolean
@@ -116,16 +137,26 @@ const mapNotedOffsets = (notes: readonly ResetNote[], at: Instant): ReadonlyMap<
   return offsets
 }
 
+/** Whether a partition has lost more offsets than these notes of its topic say together. Older notes cannot tell. */
+const hasUnnotedPartition = (measured: ShrunkenTopic, noted: readonly ShrunkenTopic[]): boolean => {
+  const offsets = noted.map(mapLostOffsets)
+  if (offsets.includes(null)) return false
+  return [...(mapLostOffsets(measured) ?? [])].some(
+    ([partition, lost]) => lost > sumBy(offsets, (own) => own?.get(partition) ?? 0),
+  )
+}
+
 /** Selects the topics that have lost more than the notes since the time `at` say. */
 const selectNewLosses = (topics: readonly ShrunkenTopic[], notes: readonly ResetNote[], at: Instant) => {
   const offsets = mapNotedOffsets(notes, at)
-  // A loss with a proven size does not explain other records before its cut.
-  const unsized = new Set(
-    notes
-      .flatMap(({ lastSeenAt, truncation }) => (lastSeenAt >= at ? (truncation?.topics ?? []) : []))
-      .flatMap(({ name, isExact }) => (isExact ? [] : name)),
-  )
-  return topics.filter(({ name, lost, differs }) => lost > (offsets.get(name) ?? 0) || (differs && !unsized.has(name)))
+  const later = notes.flatMap(({ lastSeenAt, truncation }) => (lastSeenAt >= at ? (truncation?.topics ?? []) : []))
+  const byTopic = groupBy(later, ({ name }) => name)
+  return topics.filter((topic) => {
+    const noted = byTopic.get(topic.name) ?? []
+    // A loss with a proven size does not explain other records before its cut.
+    if (topic.differs && noted.every(({ isExact }) => isExact)) return true
+    return topic.lost > (offsets.get(topic.name) ?? 0) || hasUnnotedPartition(topic, noted)
+  })
 }
 
 /** Lists the truncations that no note has ended, and why kdr may have missed one. Throws errors of Kafka and store. */
@@ -135,8 +166,9 @@ export const findTruncations = async (search: TruncationSearch) => {
   const truncations: Truncation[] = []
   for (const loss of listNotedLosses(notes, backups))
     if (own.includes(loss.note) && (loss.state === 'open' || after === 'restore')) {
-      const lacking = await selectStillLost(search, loss)
-      const isInDoubt = lacking.length === 0 && (await hasLackingSuspect(search, loss))
+      const unreturned = await selectStillLost(search, loss)
+      const lacking = unreturned.flatMap(({ state, left }) => (state === 'lacking' ? left : []))
+      const isInDoubt = lacking.length === 0 && (unreturned.length > 0 || (await hasLackingSuspect(search, loss)))
       truncations.push({ ...loss, isNoted: true, lacking, isInDoubt })
     } else if (loss.note.kind === 'restored' && loss.note.clusterId === clusterId && after === 'restore')
       truncations.push({ ...loss, isNoted: true, lacking: await selectStillUnrestored(search, loss) })
@@ -154,9 +186,10 @@ export const findTruncations = async (search: TruncationSearch) => {
     if (selectNewLosses(shrunken, reported, at).length === 0) continue
 
     // A loss that has grown before the next backup is judged as a whole, because it may have become a reset.
-    const lacking = await (isRestored
-      ? selectLackingLoads(search, backup, shrunken, shrunken)
-      : selectStillLacking(search, backup, shrunken, read.chain))
+    const unreturned = await (isRestored
+      ? selectUnreturnedLoads(search, backup, shrunken, shrunken)
+      : selectUnreturned(search, backup, shrunken, read.chain))
+    const lacking = unreturned.map(({ loss }) => loss)
     if (selectNewLosses(lacking, reported, at).length === 0) continue
     const truncation = { ...read.truncation, topics: [...lacking] }
     const ids = { clusterId, formerClusterId: backup.cluster_id, topics: [] }

@@ -5,7 +5,7 @@ import { parseInstant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { findArchiveOrStandIn, findMergedInto, linkBackups } from '../read/links.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote } from './notes.ts'
-import { type EarlierState, selectStateBackups } from './states.ts'
+import { type ClusterIds, type EarlierState, selectStateBackups, sharesTopic } from './states.ts'
 
 /**
  * - `open`: kdr reports the loss.
@@ -110,6 +110,10 @@ export const listNotedLosses = (
     })
 
 export const isOpenReset = ({ note, state }: NotedLoss): boolean => state === 'open' && isReset(note)
+
+/** Whether the cluster has its ids from before this reset again, as on its old disks. Records may still be missing. */
+export const hasFormerIds = (note: ResetNote, present: ClusterIds): boolean =>
+  note.kind === 'noticed' && note.formerClusterId === present.clusterId && !sharesTopic(note, present)
 
 /** Finds the backup from before an open reset that had already shortened the logs of this later state. */
 export const findBackupBeforeTruncation = (

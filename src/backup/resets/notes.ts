@@ -20,8 +20,13 @@ const shrunkenTopicSchema = v.object({
   id: v.nullable(v.string()),
   /** The number of lost offsets. */
   lost: v.number(),
-  /** The partitions that have lost most. The list is empty if kdr does not know them. */
+  /**
+   * The partitions that have lost records, the largest loss first. The list is empty if kdr does not know them. Notes of
+   * kdr 0.9.0 and older name only the first three.
+   */
   partitions: v.array(v.number()),
+  /** The number of lost offsets of each of these partitions. Only a note that names them all has this. */
+  lostOffsets: v.optional(v.array(v.number())),
   /** Whether all its logs have begun again at offset 0. */
   isEmptied: v.boolean(),
   /** How many records it had at the backup, and how many of those are surely gone. Notes of kdr 0.7.0 lack this. */

@@ -18,7 +18,6 @@ import { getOriginal } from '../read/links.ts'
 import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { countRecordsBetween } from './count-records.ts'
 import type { ResetNote, ShrunkenTopic } from './notes.ts'
-import { PARTITIONS_PER_TOPIC } from './records.ts'
 import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
 
 export type LeaderPorts = Omit<LogPorts, 'store'>
@@ -242,15 +241,15 @@ const weighTopic = (topic: ComparedTopic, stored: readonly StoredPartition[]): S
   })
   const sum = (key: 'lost' | 'had' | 'gone' | 'atLeast') => sumBy(weights, (weight) => weight[key])
   if (sum('had') === 0 && stored.length > 0) return weighTopic(topic, [])
+  const shrunken = weights
+    .flatMap(({ partition, lost }) => (partition === undefined || lost === 0 ? [] : { partition, lost }))
+    .sort((one, other) => other.lost - one.lost)
   return {
     name,
     id,
     lost: sum('lost'),
-    partitions: weights
-      .filter(({ lost }) => lost > 0)
-      .sort((one, other) => other.lost - one.lost)
-      .flatMap(({ partition }) => partition ?? [])
-      .slice(0, PARTITIONS_PER_TOPIC),
+    partitions: shrunken.map(({ partition }) => partition),
+    ...(shrunken.length > 0 && { lostOffsets: shrunken.map(({ lost }) => lost) }),
     isEmptied: extents.every((extent) => getKeptEnd(extent) === 0),
     records: { had: sum('had'), gone: sum('gone') },
     ...(listVerdicts(topic).some(hasUnknownSize) ? { atLeast: sum('atLeast') } : { isExact: true }),
@@ -274,7 +273,11 @@ const listSuspectedTopics = (shrunken: readonly ComparedTopic[], all: readonly C
 }
 
 /** Opens the manifests of a chain. A damaged chain has none, so it shows neither counts nor returned records. */
-export const openChainUnlessDamaged = (store: BackupStoreReader, { name }: BackupManifest, signal: AbortSignal) =>
+export const openChainUnlessDamaged = (
+  store: BackupStoreReader,
+  { name }: Pick<BackupManifest, 'name'>,
+  signal: AbortSignal,
+) =>
   openBackupChain(store, name, null, signal).catch((error: unknown) =>
     isFileError(error) ? [] : Promise.reject(error),
   )

@@ -1,6 +1,6 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
-import { readHasUserRecords } from '../../backup/resets/records.ts'
 import { isUserTopic } from '../../backup/resets/states.ts'
+import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'
 import {
   COMPLETE_LOSS_ASPECTS,

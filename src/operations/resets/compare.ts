@@ -10,8 +10,16 @@ import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { findMetadataLacks } from '../../backup/resets/metadata-lacks.ts'
 import { isOpenReset, listLossBackups } from '../../backup/resets/noted-losses.ts'
 import type { ClosingReason, ResetNote, ShrunkenTopic } from '../../backup/resets/notes.ts'
-import { hasBackedUpRecords, isLossCounted } from '../../backup/resets/records.ts'
-import { type ClusterIds, type EarlierState, listUserTopics, sharesTopic } from '../../backup/resets/states.ts'
+import { isClusterRefilled, isLossCounted } from '../../backup/resets/remaining-loss.ts'
+import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from '../../backup/resets/returned-records.ts'
+import { openChainUnlessDamaged } from '../../backup/resets/shrunken-logs.ts'
+import {
+  type ClusterIds,
+  type EarlierState,
+  isUserTopic,
+  listUserTopics,
+  sharesTopic,
+} from '../../backup/resets/states.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { countLostByPartition } from '../../engine/incident.ts'
@@ -102,7 +110,10 @@ export const judgeRestoringRuns = async (context: ResetContext, { before, lastSe
   return { isPartial: restores.every(isPartial), restoredAt: Math.max(...restores.map(({ finishedAt }) => finishedAt)) }
 }
 
-/** Whether a finished run has filled the present topics with the data from before the reset, later than `since`. */
+/**
+ * Whether a finished run has filled the present topics with the data from before the reset, later than `since`. That
+ * ends the alarm, because the run has told the operator what it has left out. Alone, it releases no backup.
+ */
 const hasRestoringRun = (
   runs: RunStore,
   context: ResetContext,
@@ -128,6 +139,16 @@ const hasRestoringRun = (
   )
 }
 
+/** Checks by topic whether the cluster has the users' records of this backup. Returns null if its chain is damaged. */
+export const checkBackedUpTopics = async ({ world, store, table, signal }: ResetContext, backup: EarlierState) => {
+  const chain = await openChainUnlessDamaged(store, backup, signal)
+  const topics = chain.at(-1)?.manifest.topics.filter(isUserTopic)
+  if (topics === undefined) return null
+  const backedUp = listBackedUpLogs(chain, topics)
+  const logs = await checkReturnedRecords(world.ports.kafka, mapPresentTopics(table), backedUp, signal)
+  return { logs, hasEveryTopic: topics.every((topic) => table.topic(topic) !== undefined) }
+}
+
 /** Returns what is left of a reset with new ids: all of it (`{}`), only metadata, or nothing (null). */
 const findRemainder = async (
   context: ResetContext,
@@ -139,9 +160,10 @@ const findRemainder = async (
   if (listUserTopics(present).length === 0) return {}
   if (hasRestoringRun((await context.ports.openLocalState()).store, context, found, pair)) return null
 
+  // This recognises a restore whose journal is on another machine.
   const hasRecords = async () => {
-    const chain = (await openBackupChain(store, name, null, signal)).map(({ manifest }) => manifest)
-    return hasBackedUpRecords(world.ports.kafka, present, chain, signal)
+    const checked = await checkBackedUpTopics(context, found.before)
+    return checked?.hasEveryTopic === true && isClusterRefilled([...checked.logs.values()])
   }
   const isFilled = kind === 'backup' && (await hasRecords().catch(onKdrError(signal, () => false)))
   const lacks =

@@ -2,7 +2,7 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
 import { getGeneration } from '../../backup/read/chain-ids.ts'
 import { describeLoadedLogs } from '../../backup/resets/loaded-topics.ts'
-import { judgeNotedLoss } from '../../backup/resets/noted-losses.ts'
+import { hasFormerIds, judgeNotedLoss } from '../../backup/resets/noted-losses.ts'
 import {
   type ClosingReason,
   listSettlingNotes,
@@ -10,7 +10,9 @@ import {
   selectClusterNotes,
   writeResetNote,
 } from '../../backup/resets/notes.ts'
+import { mayBeBack, type ReturnedLog } from '../../backup/resets/returned-records.ts'
 import {
+  type EarlierState,
   isUserTopic,
   listUserTopics,
   readBackupState,
@@ -22,7 +24,13 @@ import { KdrError } from '../../errors.ts'
 import { kdr } from '../../model/advice.ts'
 import { raceAbort } from '../../ports/async.ts'
 import { type Instant, parseInstant, seconds } from '../../units.ts'
-import { compareTopics, judgeRestoringRuns, type ResetContext, type ResetTarget } from './compare.ts'
+import {
+  checkBackedUpTopics,
+  compareTopics,
+  judgeRestoringRuns,
+  type ResetContext,
+  type ResetTarget,
+} from './compare.ts'
 
 type Comparison = Awaited<ReturnType<typeof compareTopics>>
 type NewNote = Omit<ResetNote, 'by'>
@@ -45,9 +53,29 @@ const listTruncationNotes = ({ truncations }: Comparison, occasion: Occasion, at
     return compact([!isNoted && note, why !== null && toClosingNote(note, why, at, occasion)])
   })
 
+/**
+ * Lists the topics whose return after a reset is not proven, so that their backup stays. Returns null if a leader has
+ * not answered. If a restore `isVerified` by its journal, Kafka may have expired or compacted its records since. A
+ * deleted topic does not count, because the prune keeps its last backup anyway.
+ */
+const listUnprovenTopics = async (
+  context: ResetContext,
+  before: EarlierState,
+  isVerified: boolean,
+): Promise<readonly string[] | null> => {
+  if (before.kind !== 'backup') return []
+  const logs = (await checkBackedUpTopics(context, before))?.logs
+  if (logs === undefined) return isVerified ? [] : listUserTopics(before)
+  if ([...logs.values()].flat().some(({ state }) => state === 'unread')) return null
+  const isProven = (log: ReturnedLog) => (isVerified ? mayBeBack(log) : log.state === 'back')
+  return [...logs].flatMap(([topic, own]) =>
+    context.table.topic(topic) === undefined || own.every(isProven) ? [] : topic,
+  )
+}
+
 const listNewIdNotes = async (
   context: ResetContext,
-  { found, hasNewIds, notes }: Comparison,
+  { found, hasNewIds, notes, unread }: Comparison,
   occasion: Occasion,
   at: Instant,
 ): Promise<readonly NewNote[]> => {
@@ -56,9 +84,10 @@ const listNewIdNotes = async (
   const open = notes.filter((note) => note.kind === 'noticed' && judgeNotedLoss(note, notes) === 'open')
   if (!hasNewIds && table.topics.some(({ isLoading }) => isLoading === true)) return []
   if (found === null) {
-    // The old disks are back, or a wrong clock has dated the restore before the loss.
+    // The old disks are back, or a wrong clock has dated the restore before the loss. Logs that the old disks lack get a
+    // note of their own, so kdr must have read them all.
     const isOver = (note: ResetNote) =>
-      (note.formerClusterId === clusterId && !sharesTopic(note, present)) ||
+      (hasFormerIds(note, present) && unread === null) ||
       (note.clusterId === clusterId &&
         listSettlingNotes(selectClusterNotes(notes, present), note.lastSeenAt).length > 0)
     return open.filter(isOver).map((note) => toClosingNote(note, 'restored', at, occasion))
@@ -70,8 +99,18 @@ const listNewIdNotes = async (
   if (!hasNewIds) {
     // The restore has written no note of its own, for example with credentials that may only read.
     const { isPartial, restoredAt } = await judgeRestoringRuns(context, found)
-    const lacking = isPartial ? [...listUserTopics(before)] : undefined
-    return [{ kind: 'restored', ...note, ...omitUndefined({ lacking, restoredAt }) }]
+    const lacking = isPartial
+      ? listUserTopics(before)
+      : await listUnprovenTopics(context, before, restoredAt !== undefined)
+    if (lacking === null) return []
+    return [
+      {
+        kind: 'restored',
+        ...note,
+        ...omitUndefined({ restoredAt }),
+        ...(lacking.length > 0 && { lacking: [...lacking] }),
+      },
+    ]
   }
   if (occasion === 'acceptance') return [{ kind: 'accepted', ...note }]
   const isNoted = open.some((each) => each.clusterId === clusterId && each.lastSeenAt >= lastSeenAt)
@@ -140,8 +179,9 @@ export const noteLosses = (
       for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
     }
     await write([
-      ...(await listNewIdNotes(context, comparison, occasion, at)),
+      // A reset may end only after the note of the logs that its old disks lack.
       ...listTruncationNotes(comparison, occasion, at),
+      ...(await listNewIdNotes(context, comparison, occasion, at)),
       ...listLoadNotes(context, at),
     ])
     if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))

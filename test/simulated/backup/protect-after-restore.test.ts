@@ -16,6 +16,7 @@ import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { toStoreSources } from '../data-recovery-setup.ts'
 import { getDisasters } from '../disasters.ts'
+import { truncate } from '../lost-data-setup.ts'
 import { recreateTopics, startProtect } from '../protect-setup.ts'
 import {
   backUpSimulation,
@@ -154,7 +155,8 @@ it('leaves a to-do if it cannot read whether an earlier restore has left these t
   const down = { ...toStoreSources(store), openStore: () => Promise.reject(new Error('the store is down')) }
   const toDo = await restore({ ...MAPPED, what: 'data', topics: ['orders'] }, down)
   expect(toDo).toMatch(/may stay paused.*the store is down.*kdr backup create/)
-  expect(await protect.round()).toMatch(/^paused/)
+  // kdr protect sees by itself that the records are back, although they have new offsets.
+  expect(await protect.round()).toBeNull()
 })
 
 it('does not let the note of an earlier restore end the pause after another loss', async () => {
@@ -176,7 +178,7 @@ it('stays paused after a run that has loaded every record, but has not finished'
 })
 
 it('leaves a to-do if the store refuses the note, and names the newer folder at the next loss', async () => {
-  const { store, protect, older, findLatest, lose, rebuild } = await stage()
+  const { simulation, store, protect, older, findLatest, lose, rebuild } = await stage()
   const folder = `memory/opened-after-${await findLatest()}`
   await lose()
   const put = vi.spyOn(store, 'put').mockRejectedValue(new KdrError('read-only', { code: 'store-denied' }))
@@ -184,6 +186,8 @@ it('leaves a to-do if the store refuses the note, and names the newer folder at 
   expect(first).toMatchObject({ exit: 'ok', backups: [{ state: 'paused' }] })
   expect(first.toDo).toMatch(/could not record the restore.*read-only.*kdr backup create/)
   put.mockRestore()
+  // Without the note, only missing records keep kdr protect paused.
+  truncate(simulation, ['late'], 0)
   expect(await protect.round()).toMatch(/If your restore has finished.*run kdr backup create/)
   await protect.backUpOpened()
 

@@ -92,6 +92,8 @@ export interface NodeVolume {
   readonly state: Known<'intact' | 'blank' | 'gone'>
   readonly usableBytes: Known<number>
   readonly totalBytes: Known<number>
+  /** Identifies its file system among those of all nodes. Omitted if the platform cannot prove which one it is. */
+  readonly fileSystem?: string
   /** Set if the volume is mounted read-only. It then takes no writes, however much is free. */
   readonly readOnly?: true
   /** cluster.id of `meta.properties`; null for a blank volume. */

@@ -158,11 +158,11 @@ const readNamedVolume = async (
         ...buildUnreadVolume(volume, path, explainMissingContainer(engine), backing),
         ...(await readByStandIn(engine, service, mount, path, signal)),
       }
-    const [folder, { usable, total }] = await Promise.all([
+    const [folder, { usable, total, ...more }] = await Promise.all([
       readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
       measureFolderSpace(reader, path, name, signal),
     ])
-    return { ...folder, name: volume, usableBytes: usable, totalBytes: total, backing }
+    return { ...folder, name: volume, usableBytes: usable, totalBytes: total, ...more, backing }
   } catch (error) {
     signal.throwIfAborted()
     if (getEngineStatus(error) !== 404)

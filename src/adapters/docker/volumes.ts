@@ -23,6 +23,7 @@ import {
 import { hasKafkaRole, listNodeDataPaths } from '../nodes/environment.ts'
 import type { ListenerChoice } from '../nodes/listeners.ts'
 import { systemClock } from '../system/clock.ts'
+import { FILE_SYSTEM_ID_FUNCTION, readFileSystemId } from '../system/file-system-id.ts'
 import { isInsideFolder, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { createChunkCollector, readTarEntries, type TarEntry, type TarReadOptions } from '../system/tar.ts'
 import { type ComposeService, listVisibleServices } from './compose.ts'
@@ -89,13 +90,19 @@ export const openVolumeReader = async (
     space: async (containerPath) => {
       const by = `statfs of ${toHostPath(containerPath)}`
       const { bavail, blocks, bsize } = await statfs(toHostPath(containerPath))
-      return { usable: known(bavail * bsize, by), total: known(blocks * bsize, by) }
+      return {
+        usable: known(bavail * bsize, by),
+        total: known(blocks * bsize, by),
+        ...(await readFileSystemId(toHostPath(containerPath))),
+      }
     },
   }
 }
 
 /** Limits `df`, so that a hanging exec does not delay the whole reading of the cluster. */
 const DF_TIMEOUT_MS = seconds(3)
+
+const DF_SCRIPT = `${FILE_SYSTEM_ID_FUNCTION}df -Pk "$1" && file_system_id "$1"`
 
 /** Measures a disk with `df -Pk`, which every image with a shell has. If that fails, the space is unknown. */
 const runDf = async (
@@ -107,7 +114,7 @@ const runDf = async (
   const by = `df of ${path} in ${container.name}`
   if (container.status !== 'running') return unknownFolderSpace('df needs a running container', by)
   const timeoutSignal = AbortSignal.any([signal, systemClock.deadline(DF_TIMEOUT_MS)])
-  const { code, stdout } = await execInContainer(engine, container, ['df', '-Pk', path], timeoutSignal)
+  const { code, stdout } = await execInContainer(engine, container, ['sh', '-c', DF_SCRIPT, 'kdr', path], timeoutSignal)
   return (code === 0 ? parseDfSpace(stdout, by) : null) ?? unknownFolderSpace(`df ended with ${code}`, by)
 }
 
@@ -361,12 +368,12 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
     node: string,
     signal: AbortSignal,
   ): Promise<NodeVolume & DataFolder> => {
-    const [folder, { usable, total }] = await Promise.all([
+    const [folder, { usable, total, ...more }] = await Promise.all([
       readCachedFolder(container, path, signal),
       readCachedSpace(container, path, signal),
     ])
     const backing = toBacking(container, path, node)
-    const volume = { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
+    const volume = { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, ...more, backing }
     // A container that has never run may have got a new anonymous volume in place of its predecessor's. With
     // `anonymousMount`, anonymous-volumes.ts searches for the old one.
     return container.startedAt === null && isAnonymousVolume(volume.name)

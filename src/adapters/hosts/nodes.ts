@@ -25,6 +25,7 @@ import {
   parseMaxHeapBytes,
 } from '../nodes/environment.ts'
 import { toImageVariables } from '../nodes/properties.ts'
+import { FILE_SYSTEM_ID_FUNCTION } from '../system/file-system-id.ts'
 import { compareNodeNames, keepsClusterData, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 import {
@@ -45,9 +46,9 @@ import { isMasked, isRetiredZooKeeper, isUnusedUnit } from './unused-units.ts'
 
 /**
  * Prints for each folder its entries (or why they cannot be read), whether it is the root of a file system, its small
- * id files, and its free space. For root, `-w` fails only if the file system is read-only.
+ * id files, its free space and its file system. For root, `-w` fails only if the file system is read-only.
  */
-const READ_FOLDERS_SCRIPT = `${IS_STALLED_FUNCTION}i=0; u=$(id -u); stalled=
+const READ_FOLDERS_SCRIPT = `${IS_STALLED_FUNCTION}${FILE_SYSTEM_ID_FUNCTION}i=0; u=$(id -u); stalled=
 is_stalled ${SURVEY_PROBE_SECONDS} "$@" && stalled=yes
 for d in "$@"; do
   if [ -n "$stalled" ]; then echo '${STALLED_DISK_REASON}' | say "why:$i"; i=$((i + 1)); continue; fi
@@ -55,7 +56,7 @@ for d in "$@"; do
   [ "$(stat -Lc %d "$d")" = "$(stat -Lc %d "$d/..")" ] || echo yes | say "own:$i"
   for f in meta.properties myid; do c=$(cat "$d/$f" 2> /dev/null) && echo "$c" | say "$f:$i"; done
   for f in version-2 __cluster_metadata-0; do l=$(ls -A "$d/$f" 2> /dev/null) && echo "$l" | say "$f:$i"; done
-  s=$(df -Pk "$d") && echo "$s" | say "df:$i"
+  s=$(df -Pk "$d" && file_system_id "$d") && echo "$s" | say "df:$i"
   [ "$u" != 0 ] || [ -w "$d" ] || echo yes | say "readonly:$i"
   i=$((i + 1))
 done`

@@ -27,6 +27,8 @@ type DataFolderState = Known<'intact' | 'blank' | 'gone'>
 export interface DataFolderSpace {
   readonly usable: Known<number>
   readonly total: Known<number>
+  /** As in `NodeVolume`. */
+  readonly fileSystem?: string
   /** Set if the disk is mounted read-only. */
   readonly readOnly?: true
 }

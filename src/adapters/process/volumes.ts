@@ -27,6 +27,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeSettings, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
 import { formatServerList } from '../nodes/properties.ts'
+import { readFileSystemId } from '../system/file-system-id.ts'
 import { isInsideFolder, keepsClusterData } from '../system/platforms.ts'
 import { type DiskFolders, getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 
@@ -193,7 +194,9 @@ const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState
  * Returns the size and free space of a directory's file system. If it is read-only or has no inode left, the usable
  * space is 0.
  */
-const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>> => {
+const readSpace = async (
+  path: string,
+): Promise<Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly' | 'fileSystem'>> => {
   const by = `statfs of ${path}`
   try {
     const { bavail, blocks, bsize, files, ffree } = await statfs(path)
@@ -204,6 +207,7 @@ const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' |
       // A file system without a limit on inodes, such as btrfs, reports 0 `files`.
       usableBytes: files > 0 && ffree === 0 ? known(0, `${by}: it has no inode left`) : known(bavail * bsize, by),
       ...total,
+      ...(await readFileSystemId(path)),
     }
   } catch (error) {
     const missing = unknown<number>(errorMessage(error), by)

@@ -14,6 +14,7 @@ import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { DataDirArchive, NodeRef } from '../../ports/platform.ts'
 import { KIB, type Millis, seconds } from '../../units.ts'
 import type { DataFolderSpace } from '../nodes/data-folders.ts'
+import { parseFileSystemId } from './file-system-id.ts'
 import type { RunningProgram } from './programs.ts'
 
 export const rejectUnsupported = (message: string): Promise<never> =>
@@ -127,10 +128,15 @@ export const unknownFolderSpace = (why: string, by: string): DataFolderSpace => 
   total: unknown(why, by),
 })
 
-/** Parses the free and total space from the output of `df -Pk`. Returns null if no line has them. */
+/** Parses the output of `df -Pk` and of `file_system_id`. Returns null if no line has the free and total space. */
 export const parseDfSpace = (output: string, by: string): DataFolderSpace | null => {
   const [, total, usable] = /^\S.*?\s(\d+)\s+\d+\s+(\d+)\s+\d+%/m.exec(output) ?? []
-  return total === undefined ? null : { usable: known(Number(usable) * KIB, by), total: known(Number(total) * KIB, by) }
+  if (total === undefined) return null
+  return {
+    usable: known(Number(usable) * KIB, by),
+    total: known(Number(total) * KIB, by),
+    ...parseFileSystemId(output),
+  }
 }
 
 interface TarRunner {

@@ -18,6 +18,7 @@ import { listMetadataDirByShell, readMetadataLog } from '../../log-dir/metadata-
 import { readReplicasByShell } from '../../log-dir/replicas-by-shell.ts'
 import { type DiskShell, parseDfLine } from '../../log-dir/shell.ts'
 import { getMetadataLogDir, listNodeDataPaths, sortMetadataDirFirst } from '../../nodes/environment.ts'
+import { FILE_SYSTEM_ID_FUNCTION, parseFileSystemId } from '../../system/file-system-id.ts'
 import { isInsideFolder } from '../../system/platforms.ts'
 import type { KubeClient } from '../client.ts'
 import { execInPodRaw } from '../network/exec.ts'
@@ -31,6 +32,7 @@ import { listDataMounts, type PodDisk } from './volumes.ts'
  *
  * - `@`: the path of a mount. `!` follows if it is unreadable.
  * - `#`: the line of df.
+ * - `=`: the id of its file system, if there is one.
  * - `+`: a line of meta.properties.
  * - `v`: ZooKeeper's version-2 folder exists, or a file in it.
  * - `c`: the folder of the metadata log exists, or a file in it.
@@ -41,7 +43,7 @@ import { listDataMounts, type PodDisk } from './volumes.ts'
  * folders that a broker has set aside, about one for each topic.
  */
 const DISK_SCRIPT = `
-identity() {
+${FILE_SYSTEM_ID_FUNCTION}identity() {
   [ -d "$1/version-2" ] && { echo v; ls "$1/version-2" | grep -E '^(snapshot|log)[.]' | head -n 2000 | while read -r f; do echo "v$f"; done; }
   [ -d "$1/${METADATA_LOG_DIR}" ] && { echo c; ls -A "$1/${METADATA_LOG_DIR}" | head -n 2 | while read -r f; do echo "c$f"; done; }
   [ -f "$1/myid" ] && { read -r id < "$1/myid"; echo "m$id"; }
@@ -55,6 +57,7 @@ for d in "$@"; do
   echo "@$d"
   ls -A "$d" > /dev/null 2>&1 || { echo '!'; continue; }
   df -Pk "$d" 2>/dev/null | tail -n 1 | while read -r line; do echo "#$line"; done
+  echo "=$(file_system_id "$d")"
   identity "$d"
   [ -f "$d/meta.properties" ] && { record "$d"; continue; }
   for e in "$d"/* "$d"/.[!.]*; do
@@ -107,6 +110,7 @@ const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
   return {
     path,
     ...parseDfLine(linesWith('#')[0]),
+    ...parseFileSystemId(linesWith('=')[0]),
     readable: !lines.includes('!'),
     meta: meta.length === 0 ? null : new Map(meta),
     zooKeeper: lines.includes('v') ? classifyZooKeeperFiles(linesWith('v')) : null,

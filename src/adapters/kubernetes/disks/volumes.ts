@@ -25,6 +25,8 @@ export interface PodDisk {
   readonly path: string
   readonly totalBytes: number | null
   readonly usableBytes: number | null
+  /** As in `NodeVolume`. */
+  readonly fileSystem?: string
   /** False when the mount itself could not be listed: then it does not count as empty. */
   readonly readable: boolean
   /** The properties of meta.properties, from the mount itself or one folder below. Null if there is no such file. */
@@ -351,6 +353,7 @@ const buildVolume = (
       : getKafkaClusterId(disk, state, why, by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
     ...omitUndefined({
+      fileSystem: disk?.fileSystem,
       metadata: kafkaState?.metadata,
       partitionFolders: kafkaState?.partitionFolders,
       zooKeeperFormat: kafkaState?.zooKeeperFormat,

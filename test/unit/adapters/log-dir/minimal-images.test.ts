@@ -17,6 +17,7 @@ import { createShellInstaller, installZkData } from '../../../../src/adapters/lo
 import { listMetadataDirByShell } from '../../../../src/adapters/log-dir/metadata-log.ts'
 import { readReplicasByShell } from '../../../../src/adapters/log-dir/replicas-by-shell.ts'
 import type { DiskShell } from '../../../../src/adapters/log-dir/shell.ts'
+import { readFileSystemId } from '../../../../src/adapters/system/file-system-id.ts'
 import { MIB } from '../../../../src/units.ts'
 import { updateBatchCrc } from '../../../helpers/batches.ts'
 import { IMAGE_KINDS, openImageShell } from '../../../helpers/image-shell.ts'
@@ -102,7 +103,9 @@ describe.for(IMAGE_KINDS)('the disk scripts with the programs of %s', (kind) => 
       [`${SEGMENT}.deleted`]: 'b',
       '__cluster_metadata-0/quorum-state': '{}',
     })
-    expect(parseDiskScriptOutput(await run(buildDiskCommand([root])))).toMatchObject([{ entries: ['orders-0'] }])
+    expect(parseDiskScriptOutput(await run(buildDiskCommand([root])))).toMatchObject([
+      { entries: ['orders-0'], ...(await readFileSystemId(root)) },
+    ])
     expect(await listMetadataDirByShell(run, root)).toMatchObject({ files: [{ name: 'quorum-state', size: 2 }] })
     expect(await measureDiskUsageByShell(run, [root])).toMatchObject({ leftovers: [{ count: 1 }] })
     expect((await deleteLeftoversByShell(run, [root])).bytes).toBeGreaterThan(0)

@@ -14,7 +14,7 @@ type OwnErrorCode =
   | 'config-ambiguous' | 'config-exists' | 'config-not-found' | 'config-unreadable' | 'config-unwritable' | 'conflict'
   | 'connect-failed' | 'connect-forbidden' | 'connect-odd-answer' | 'connect-refused' | 'connect-silent'
   | 'connect-unreachable' | 'copy-too-large' | 'corrupt-batch' | 'data-unreachable' | 'declined' | 'deletes-claims'
-  | 'deployment-changed'
+  | 'deployment-changed' | 'no-disk-space'
   | 'disk-unreachable' | 'docker-endpoint-invalid' | 'docker-missing' | 'docker-refused' | 'docker-unreachable'
   | 'download-failed' | 'duplicate-urls' | 'exec-failed' | 'failed' | 'fault-not-found' | 'file-exists'
   | 'file-unreadable' | 'file-unwritable' | 'forbidden' | 'foreign-write' | 'format-unknown' | 'gone'

@@ -29,6 +29,8 @@ export interface LogDir {
   readonly totalBytes: number | null
   /** Whether the directory takes no new replicas (`cordoned.log.dirs`, Kafka 4.3). */
   readonly isCordoned?: boolean
+  /** The partitions with a replica in it, such as `orders-3`. Omitted unless they were asked for. */
+  readonly partitions?: ReadonlySet<string>
 }
 
 export interface SurveyedBroker {

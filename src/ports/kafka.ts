@@ -213,7 +213,11 @@ export interface KafkaReader {
    */
   brokerMetadata?(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<BrokerMetadata>
   /** Log directories of each broker, from DescribeLogDirs. */
-  logDirs(brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
+  logDirs(
+    brokers: readonly number[],
+    signal: AbortSignal,
+    options?: { readonly withPartitions: boolean },
+  ): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
   /**
    * DescribeQuorum; null: the cluster does not use KRaft. Asks the brokers (`controllers` null) or these controllers
    * (`host:port` or `PLAINTEXT://host:port`), which answer on their own listener even if no broker is up.

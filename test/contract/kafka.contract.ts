@@ -172,6 +172,19 @@ const testCanaryTopics = (get: () => ClusterSubject): void => {
     expect(topic && requireKnown(topic.uncleanElection)).toBe(false)
   })
 
+  it('says which partitions a log directory has, if asked', async () => {
+    const { kafka } = get().ports
+    const dirs = await kafka.logDirs(BROKER_IDS, newDeadline(get()), { withPartitions: true })
+    const { rows } = await kafka.partialMetadata([TOPIC], newDeadline(get()))
+    expect(rows).not.toEqual([])
+    for (const id of BROKER_IDS) {
+      const known = dirs.get(id)
+      const [dir] = known === undefined ? [] : requireKnown(known)
+      for (const { partition, replicas } of rows)
+        expect(dir?.partitions?.has(`${TOPIC}-${partition}`)).toBe(replicas.includes(id))
+    }
+  })
+
   it('fails to create a topic that already exists', async () => {
     expect(await captureErrorCode(get().write.probe.createTopic(TOPIC, ROTATED_REPLICAS, {}, newDeadline(get())))).toBe(
       'kafka-topic-already-exists',

@@ -76,6 +76,7 @@ import { describeSimGroup } from './registry.ts'
 import {
   getAdvertisedAddress,
   isActiveInQuorum,
+  isInSecondLogDir,
   isSilentToKdr,
   type SimNode,
   type SimPartition,
@@ -260,6 +261,7 @@ const describeLogDirs = async (
   cluster: SimCluster,
   id: number,
   signal: AbortSignal,
+  withPartitions = false,
 ): Promise<Known<readonly LogDir[]>> => {
   const by = `DescribeLogDirs from broker ${id}`
   const problem = await findConnectError(cluster, id, signal)
@@ -269,7 +271,17 @@ const describeLogDirs = async (
     toLogDir(getSimDataDir(node), cluster.hooks.hasFailedDir(id)),
     toLogDir(getSecondLogDir(node), node.secondLogDir.offline),
   ]
-  return known(dirs.slice(0, cluster.options.logDirs), by)
+  const { logDirs } = cluster.options
+  const listPartitions = (at: number) =>
+    [...cluster.partitions()]
+      .filter((each) => each.replicas.includes(id) && (logDirs === 1 || isInSecondLogDir(each) === (at === 1)))
+      .map(({ topic, index }) => `${topic.name}-${index}`)
+  return known(
+    dirs
+      .slice(0, logDirs)
+      .map((dir, at) => (withPartitions ? { ...dir, partitions: new Set(listPartitions(at)) } : dir)),
+    by,
+  )
 }
 
 const listReassignments = (cluster: SimCluster): readonly OngoingReassignment[] =>
@@ -376,8 +388,10 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   metadata: (signal) => callBroker('kafka.metadata', signal, (broker) => buildMetadata(cluster, broker)),
   partialMetadata: (topics, signal) =>
     callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
-  logDirs: (brokers, signal) =>
-    call('kafka.logDirs', signal, () => requestEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
+  logDirs: (brokers, signal, options) =>
+    call('kafka.logDirs', signal, () =>
+      requestEach(brokers, (id) => describeLogDirs(cluster, id, signal, options?.withPartitions)),
+    ),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
       if (controllers === null) await connectToAnyBroker(cluster, signal)

@@ -109,11 +109,11 @@ export const planCosts = (input: RestoreCostInput, costs: readonly PartitionCost
   const work = sumRestoreWork(costs, input.expiredBytes ?? 0, input.shapes)
   const { notes, refused } = checkRestoreDiskSpace({ needs: costs.map(toSpaceNeed), disks, deleted: deletedTopics })
   const advice = options.isTopicRecovery ? 'free disk space, or try --retained-only' : adviseOnDiskSpace(work)
-  if (refused !== null && !areDisksPredicted)
-    return {
-      refused,
-      hint: `${advice}; kdr counts log directories with the same free space as one disk`,
-    }
+  if (refused !== null && !areDisksPredicted) {
+    const isProven = disks?.every(({ fileSystems }) => fileSystems?.size)
+    const caveat = isProven ? '' : "; kdr counts a broker's log directories with the same free space as one disk"
+    return { refused, hint: `${advice}${caveat}` }
+  }
 
   const diskWarning = refused && `the disks are TOO SMALL: ${refused}; ${advice}`
   const loads = options.measuredLoads

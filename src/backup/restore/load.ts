@@ -6,7 +6,7 @@
 // 3. Wait for an answer or a read. Failed batches are sent again after a pause.
 //
 // Beside the loop, a watcher reports stalled brokers, and aborts the requests of a worker that has lost its write
-// lease.
+// lease. The loop pauses if the free disk space has not been read again in time (see space-watch.ts).
 //
 // Several workers can share one load, each with a shard. A worker may write only while it has a valid write lease: see
 // shard-lease.ts.
@@ -37,6 +37,7 @@ import {
   type PartitionSender,
   type PartitionToLoad,
 } from './sender.ts'
+import type { LoadSpaceWatch } from './space-watch.ts'
 
 interface RecordLoadPorts {
   readonly clock: Clock
@@ -62,6 +63,8 @@ export interface RecordLoadOptions {
    * is missing, such a write fails the load.
    */
   readonly onForeignWrite?: ((topic: string) => void) | undefined
+  /** The watch of the free disk space, which paces the load and may stop it. */
+  readonly space?: LoadSpaceWatch
 }
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
@@ -116,6 +119,10 @@ class RecordLoader {
   #sending: AbortSignal
   /** The topics that another client has written to, and that the load has given up. */
   readonly #cancelledTopics = new Set<string>()
+  readonly #finished = new AbortController()
+  #isCheckingSpace = false
+  /** The lane that sends first. It moves on with each allowance, which one lane could otherwise use up every time. */
+  #firstLane = 0
 
   constructor(
     partitions: readonly PartitionToLoad[],
@@ -135,8 +142,7 @@ class RecordLoader {
   }
 
   async run(): Promise<void> {
-    const finished = new AbortController()
-    void this.#watch(finished.signal)
+    void this.#watch(this.#finished.signal)
     try {
       for (;;) {
         this.#check()
@@ -151,7 +157,7 @@ class RecordLoader {
     } finally {
       // The memory of a batch must stay until its request has ended.
       while (this.#inFlight > 0) await this.#nextEvent()
-      finished.abort()
+      this.#finished.abort()
       for (const { open } of this.#lanes) for (const { feed } of open.keys()) feed.close()
     }
   }
@@ -178,7 +184,22 @@ class RecordLoader {
           ? leaseTimeoutError()
           : findLoadStallError(this.#lanes, now, this.#options.stallTimeout)
       if (error !== null) this.#fail(error)
+      // This also covers a used-up allowance while a silent broker keeps a request in flight.
+      if (this.#options.space?.isDue) this.#checkSpace()
     }
+  }
+
+  #checkSpace(): void {
+    const { space, stopping } = this.#options
+    if (space === undefined || this.#isCheckingSpace) return
+    this.#isCheckingSpace = true
+    space
+      .check(AbortSignal.any([this.#signal, stopping, this.#finished.signal]))
+      .catch((error) => this.#fail(error))
+      .finally(() => {
+        this.#isCheckingSpace = false
+        this.#wake()
+      })
   }
 
   /** Throws if the load has failed, or must stop. */
@@ -210,15 +231,24 @@ class RecordLoader {
    * something.
    */
   #send(): Millis | null {
-    const { bytesPerSecond } = this.#options
+    const { bytesPerSecond, space } = this.#options
     const now = this.#ports.clock.monotonic()
     if (now < this.#nextRequestAt) return this.#nextRequestAt - now
 
-    for (const lane of this.#lanes) {
+    for (const lane of [...this.#lanes.slice(this.#firstLane), ...this.#lanes.slice(0, this.#firstLane)]) {
       for (;;) {
-        const { senders, bytes } = lane.next(now, this.#maxRequestBytes)
+        const allowance = space?.allowance ?? Number.POSITIVE_INFINITY
+        if (allowance <= 0) {
+          // A reading is exact only if the sent records are on the disks.
+          if (this.#inFlight === 0 && !this.#lanes.every(({ finished }) => finished)) this.#checkSpace()
+          return null
+        }
+        const { senders, bytes } = lane.next(now, Math.min(this.#maxRequestBytes, allowance))
         if (senders.length === 0 || (lane.inFlight.size > 0 && this.#inFlightBytes + bytes > MAX_IN_FLIGHT_BYTES)) break
         if (!this.#mayWrite(now)) return RETRY_DELAY_MS
+        if (space !== undefined) space.allowance -= bytes
+        if (space?.isRunningLow) this.#checkSpace()
+        if (bytes >= allowance) this.#firstLane = this.#lanes.indexOf(lane) + 1
         this.#request(lane, senders, bytes)
         if (bytesPerSecond === null) continue
         // With a rate limit, send one request, and wait as long as its bytes take at that rate.
@@ -341,6 +371,7 @@ class RecordLoader {
     const { onForeignWrite } = this.#options
     if (onForeignWrite === undefined || !hasCode(error, 'foreign-write')) throw error
     onForeignWrite(topic)
+    this.#options.space?.exclude(topic)
     this.#cancelledTopics.add(topic)
     for (const lane of this.#lanes)
       for (const sender of lane.open.keys()) if (sender.topic === topic) this.#cancel(lane, sender)
@@ -354,8 +385,8 @@ class RecordLoader {
 
 /**
  * Stores every record of these partitions at its expected offset. After an error, the stored records stay, and the
- * target shows how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `archive-corrupt`, and
- * Kafka's errors.
+ * target shows how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `no-disk-space`,
+ * `archive-corrupt`, and Kafka's errors.
  */
 export const loadPartitions = async (
   partitions: readonly PartitionToLoad[],

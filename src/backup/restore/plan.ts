@@ -166,6 +166,8 @@ interface RestorePlanInput extends RestoreCostInput {
   readonly ids: ReadonlyMap<string, string>
   /** The brokers with replicas of existing partitions, by partition (`orders-3`); unknown ones are missing. */
   readonly replicas: ReadonlyMap<string, readonly number[]>
+  /** The bytes of existing partitions. One that `contents` lacks belongs to a topic that the caller deletes first. */
+  readonly sizes?: ReadonlyMap<string, number> | undefined
   readonly now: Instant
   /** Existing topics without any records, which kdr may delete. */
   readonly emptyTopics: ReadonlySet<string>
@@ -577,6 +579,7 @@ const computePartitionCost = (
     filledOffsets: Math.max(0, Number(plan.base - findEndOffset(input, topic, plan.partition))),
     replicationFactor: topic.replicationFactor,
     replaced: topic.was === 'replace',
+    freedBytes: topic.was === 'missing' ? input.sizes?.get(formatTargetPartition(plan)) : undefined,
     replicas: topic.was === 'there' ? (input.replicas.get(formatTargetPartition(plan)) ?? null) : null,
   }
 }
@@ -655,7 +658,9 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const partitionFacts = loaded.flatMap(factsOf)
   const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartition(input, topic, one)))
   const costs = loaded.flatMap((topic) => factsOf(topic).map((one) => computePartitionCost(input, topic, one)))
-  const space = withData ? planCosts(input, costs, topics.filter(({ was }) => was === 'replace').length) : NO_COSTS
+  const freed = new Set(costs.flatMap(({ topic, freedBytes }) => (freedBytes ? [topic] : [])))
+  const deleted = topics.filter(({ topic, was }) => was === 'replace' || freed.has(topic))
+  const space = withData ? planCosts(input, costs, deleted.length) : NO_COSTS
   // A result without notes is the refusal for disks that are too small.
   if (space.notes === undefined) return space
 

@@ -48,6 +48,8 @@ export interface ShardedLoadPlan {
   readonly producer: ProducerIdentity
   /** The coordinator's stall timeout. The plan of an older kdr has none. */
   readonly stallTimeout?: Millis
+  /** Set if the restore has deleted topics, whose disk space may not be free yet. */
+  readonly hasDeleted?: true
 }
 
 /** The claims on a shard: each worker takes the next number, and the highest number owns the shard. */

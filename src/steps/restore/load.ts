@@ -5,13 +5,14 @@
 // backup (its "base offset"), and then deletes them. Kafka then gives the first restored record its old offset.
 
 import { listGapWarnings } from '../../backup/read/chain-gaps.ts'
-import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
+import { estimateFillerBytes, estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
 import { adviseOnForeignRecords } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import { createBacklogFinder } from '../../backup/restore/share-backlog.ts'
+import { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
 import { LOAD_STEP_ID, PRESERVE_OFFSETS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import { act, type Step, type StepResolution, type WriteStep } from '../../engine/step.ts'
@@ -49,6 +50,7 @@ import {
   toUnreadableProgress,
   withPlannedExtents,
 } from './context.ts'
+import { hasDeletedTopics, watchRecordSpace } from './load-space.ts'
 import {
   buildLoadOptions,
   LOAD_STEP_TIMEOUT_MS,
@@ -129,7 +131,21 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   })
   const total = sumBy(fills, ({ next, end }) => Number(end - next))
   const ports = { clock: world.clock, restore: world.change.restore }
-  const options = { ...buildLoadOptions(world, null, { total, unit: 'offsets' }), onForeignWrite: watch?.exclude }
+  const watched = fills.map(({ topic, partition, end }) => ({
+    topic,
+    partition,
+    estimateRest: (reached: bigint) => estimateFillerBytes(Number(end - reached)),
+  }))
+  const space = new LoadSpaceWatch(world, watched, {
+    run: world.run,
+    workers: 1,
+    hasDeleted: hasDeletedTopics(restore),
+  })
+  const options = {
+    ...buildLoadOptions(world, null, { total, unit: 'offsets' }),
+    onForeignWrite: watch?.exclude,
+    space,
+  }
   await loadPartitions(fills, ports, options, signal)
 
   // List the partitions again, because `watch` may have taken topics out of the plan meanwhile.
@@ -230,12 +246,19 @@ export const deleteReturnedFiller = (restore: RestoreContext): Step =>
 const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const { options, sharing } = restore
   const plan = restore.plan.value()
+  const { shards = 1 } = options
+  const stored = await openStoredPartitions(restore, world, signal)
+  const workers = options.pods?.workers ?? shards
   const source: LoadSource = {
     options,
-    stored: await openStoredPartitions(restore, world, signal),
+    stored,
+    space: watchRecordSpace(world, plan.partitions, stored, {
+      run: world.run,
+      workers,
+      hasDeleted: hasDeletedTopics(restore),
+    }),
     findBacklog: createBacklogFinder(await readChosenMetadata(restore, world, signal)),
   }
-  const { shards = 1 } = options
   if (options.pods !== undefined) {
     if (sharing?.loaders === undefined)
       throw new KdrError('this run began with pods, and cannot continue here', { code: 'no-store', exit: 'usage' })

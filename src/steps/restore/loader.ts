@@ -13,6 +13,7 @@ import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { countRepackThreads } from '../../backup/restore/repack-threads.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
 import type { BacklogFinder } from '../../backup/restore/share-backlog.ts'
+import type { LoadSpaceWatch } from '../../backup/restore/space-watch.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
 import { compact, groupBy, sumBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -203,6 +204,7 @@ export interface LoadSource {
   readonly stored: StoredPartitions
   readonly findBacklog: BacklogFinder
   readonly watch?: ClientWriteWatch | undefined
+  readonly space: LoadSpaceWatch
 }
 
 /**
@@ -282,9 +284,11 @@ export const loadPlannedPartitions = async (
   const { toTime, bytesPerSecond } = source.options
   // The first and last records of these partitions are kept while they are read, for the comparison after the load.
   const sampled = new Set(samplePartitionPlans(plans))
-  const { watch } = source
+  const { watch, space } = source
   const { now, leaders } = await waitForHighWatermarks(world, plans, hasUnloadedRecords, signal, watch)
   const unfinished = plans.filter((plan) => !watch?.isExcluded(plan.target) && hasUnloadedRecords(now, plan))
+
+  for (const topic of unique(plans.map(({ target }) => target))) if (watch?.isExcluded(topic)) space.exclude(topic)
 
   // `watch` is set if clients may run during the restore. It has just compared the records that are already there.
   if (watch === undefined) await verifyLoadedRecords(world, source, unfinished, now, signal)
@@ -316,6 +320,7 @@ export const loadPlannedPartitions = async (
     ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, unfinished), unit: 'records', others }),
     ...shared,
     onForeignWrite: watch?.exclude,
+    space,
   }
   await loadPartitions(unfinished.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
   const rest = unfinished.filter((plan) => !isSchemasPartition(plan))

@@ -14,7 +14,7 @@ import {
   readRestoreCheckpoint,
   readTargetRecord,
 } from '../../backup/restore/checkpoint.ts'
-import { type BrokerFreeSpace, computeLogDirFreeBytes, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
+import { listReportedSpace, predictEmptyDisks } from '../../backup/restore/disk-space.ts'
 import { applyInheritedConfigs } from '../../backup/restore/inherited-configs.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import {
@@ -329,14 +329,6 @@ const findTopicsWrittenSince = async (
   return writtenSince
 }
 
-const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null => {
-  if (!brokers.known) return null
-  return brokers.value.map(({ id, logDirs }) => ({
-    broker: id,
-    freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value) : null,
-  }))
-}
-
 /** Whether some broker has reported its log directories. */
 const hasAnsweringDisks = ({ brokers }: Survey): boolean =>
   brokers.known && brokers.value.some(({ reachable, logDirs }) => !isKnownAs(reachable, false) && logDirs.known)
@@ -540,7 +532,7 @@ export const resolveRestorePlan = async (
     lossy: chain.lossy,
     ids,
     ...(getRebuiltContents === null || hasAnsweringDisks(now)
-      ? { disks: listBrokerDisks(now) }
+      ? { disks: now.brokers.known ? listReportedSpace(now) : null }
       : { disks: predictEmptyDisks(now), areDisksPredicted: true }),
     // `chain.deleted` has the records of the backup that Kafka had already deleted, as by retention.
     expiredBytes: options.retainedOnly ? 0 : (chain.deleted?.bytes ?? 0),
@@ -557,7 +549,10 @@ export const resolveRestorePlan = async (
     isDeclared: (topic: string) => findDeclaredTopic(now, topic) !== undefined,
   }
 
-  const usual = planRestore(input)
+  // A recovery plans as if the topic that it replaces were gone. Its size matters only if the space is too small.
+  const unmeasured = planRestore(input)
+  const sizes = 'refused' in unmeasured ? await world.backup.sizes?.(signal) : undefined
+  const usual = sizes === undefined ? unmeasured : planRestore({ ...input, sizes })
   if ('refused' in usual) return { blocked: usual.refused, hint: usual.hint }
 
   const request = { options, now, plan: usual.plan, partitions }
@@ -567,7 +562,7 @@ export const resolveRestorePlan = async (
       : await fitToTarget(world, request, target.result(), signal)
   if (!('target' in fit)) return fit
 
-  const planned = fit.target === null ? usual : planRestore({ ...input, fit: fit.target })
+  const planned = fit.target === null ? usual : planRestore({ ...input, sizes, fit: fit.target })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
 
   const backedUpTopics = metadata.topics.map(({ name }) => name)

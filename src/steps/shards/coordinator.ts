@@ -68,6 +68,7 @@ import {
   type RestoreContext,
   restoresData,
 } from '../restore/context.ts'
+import { hasDeletedTopics } from '../restore/load-space.ts'
 import {
   assignPartitionsToShards,
   isSchemasPartition,
@@ -189,6 +190,7 @@ const publishNewLoad = async (
     options: restore.options,
     archives,
     producer,
+    ...(hasDeletedTopics(restore) && { hasDeleted: true }),
   }
   await publishLoadPlan(markers, load.id, plan, restore.plan.value().partitions, signal)
   return { load, producer }

@@ -28,6 +28,7 @@ import { DEFAULT_STALL_TIMEOUT_MS, poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatDuration, type Millis } from '../../units.ts'
 import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
+import { watchRecordSpace } from '../restore/load-space.ts'
 import {
   assignPartitionsToShards,
   type LoadWorld,
@@ -232,6 +233,11 @@ const loadShard = async (
   const source = {
     options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) },
     stored: backupPartitions,
+    space: watchRecordSpace(world, partitions, backupPartitions, {
+      run: plan.run,
+      workers: of,
+      hasDeleted: plan.hasDeleted === true,
+    }),
     findBacklog: createBacklogFinder(await chain.archives.at(-1)?.metadata(signal)),
   }
   const lease = new LoadWriteLease(load, cluster, ports)
@@ -288,6 +294,9 @@ export const runRestoreWorker = async (
       const result = await loadShard(options, cluster, found, signal)
       if (result !== null) return result
     } catch (error) {
+      // A pod keeps the exit code of a refusal, which ends its whole Job.
+      if (options.run === null && error instanceof KdrError && error.code === 'no-disk-space')
+        throw new KdrError(error.text, { code: error.code, exit: 'stopped', hint: error.hint ?? '' })
       if (!isLoadEndedError(error)) throw error
       if (options.run !== null)
         throw new KdrError(`run ${options.run} has been stopped`, { code: 'load-over', exit: 'locked', cause: error })

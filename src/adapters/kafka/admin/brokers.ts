@@ -101,13 +101,34 @@ export const pingBrokers = (
 /** Returns null for -1, with which a broker says that it does not know the size. */
 const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Number(bytes))
 
+/** Lists the replicas of a log directory, each as its partition (`orders-3`) and its bytes. */
+const listReplicaSizes = (dir: {
+  readonly topics: readonly string[]
+  readonly sizes: readonly (readonly number[])[]
+}) =>
+  dir.topics.flatMap((topic, at) => {
+    // The numbers alternate: a partition, its bytes, the next partition, its bytes.
+    const pairs = dir.sizes[at] ?? []
+    return Array.from({ length: pairs.length / 2 }, (_, row) => ({
+      name: `${topic}-${pairs[2 * row]}`,
+      bytes: pairs[2 * row + 1] ?? 0,
+    }))
+  })
+
 const readBrokerLogDirs = (
   cluster: ClusterClient,
   endpoint: string,
   signal: AbortSignal,
+  withPartitions: boolean,
 ): Promise<Known<readonly LogDir[]>> =>
   readOrUnknown(`DescribeLogDirs from ${endpoint}`, signal, async (by) => {
-    const { error, dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'none', signal)
+    const { error, dirs } = await cluster.request(
+      endpoint,
+      'disk',
+      DescribeLogDirs,
+      withPartitions ? 'all' : 'none',
+      signal,
+    )
     if (error !== 0) return unknownKafkaError(error, by)
     const rows = dirs.map((dir) => ({
       path: dir.path,
@@ -115,6 +136,7 @@ const readBrokerLogDirs = (
       usableBytes: toByteCount(dir.usableBytes),
       totalBytes: toByteCount(dir.totalBytes),
       ...(dir.isCordoned && { isCordoned: true }),
+      ...(withPartitions && { partitions: new Set(listReplicaSizes(dir).map(({ name }) => name)) }),
     }))
     return known(rows, by)
   })
@@ -127,6 +149,7 @@ export const describeLogDirs = async (
   cluster: ClusterClient,
   brokers: readonly number[],
   signal: AbortSignal,
+  withPartitions = false,
 ): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>> => {
   const endpoints = await cluster.brokerEndpoints(signal)
   const read = async (id: number) => {
@@ -135,7 +158,7 @@ export const describeLogDirs = async (
       id,
       endpoint === undefined
         ? unknown(`broker ${id} is not registered`, 'Metadata')
-        : await readBrokerLogDirs(cluster, endpoint, signal),
+        : await readBrokerLogDirs(cluster, endpoint, signal, withPartitions),
     ] as const
   }
   return new Map(await Promise.all(brokers.map(read)))
@@ -153,15 +176,8 @@ export const readPartitionSizes = async (
       const { dirs } = await cluster
         .request(endpoint, 'disk', DescribeLogDirs, 'all', signal)
         .catch(unlessAborted(signal, () => ({ dirs: [] })))
-      for (const { topics, sizes: sizesByTopic } of dirs)
-        for (const [at, topic] of topics.entries()) {
-          // The numbers alternate: a partition, its bytes, the next partition, its bytes.
-          const pairs = sizesByTopic[at] ?? []
-          for (let pairStart = 0; pairStart < pairs.length; pairStart += 2) {
-            const key = `${topic}-${pairs[pairStart]}`
-            sizes.set(key, Math.max(sizes.get(key) ?? 0, pairs[pairStart + 1] ?? 0))
-          }
-        }
+      for (const dir of dirs)
+        for (const { name, bytes } of listReplicaSizes(dir)) sizes.set(name, Math.max(sizes.get(name) ?? 0, bytes))
     }),
   )
   return sizes

@@ -3,9 +3,12 @@ import { describe, expect, it } from 'vitest'
 import {
   type BrokerFreeSpace,
   checkRestoreDiskSpace,
-  computeLogDirFreeBytes,
+  listReportedSpace,
+  measureBrokerSpace,
   type PartitionSpaceNeed,
+  predictEmptyDisks,
 } from '../../../../src/backup/restore/disk-space.ts'
+import { asKnown, changeBroker, changeNode, makeHealthySurvey, makeVolume } from '../../../helpers/survey.ts'
 
 const GB = 2 ** 30
 const disks = (...free: readonly (number | null)[]): readonly BrokerFreeSpace[] =>
@@ -61,6 +64,11 @@ describe('checking the disk space before a restore', () => {
     expect(notes.join()).toMatch(/deletes 2 topics first.*broker 0 has 4/)
   })
 
+  it('counts the measured size of a topic that it deletes first', () => {
+    expect(room([{ ...need(5, 3), freedBytes: 2 * GB }], disks(4, 100, 100), 1).refused).toBeNull()
+    expect(room([{ ...need(7, 3), freedBytes: 2 * GB }], disks(4, 100, 100), 1).refused).toMatch(/has 4.*needs 5/)
+  })
+
   it('refuses a restore that replaces some topics if there is too little space even for its other topics', () => {
     const { refused } = room([need(5, 3), replaced(need(1, 3))], disks(4, 100, 100), 1)
     expect(refused).toMatch(
@@ -97,6 +105,60 @@ describe('computing the free space of a broker from its log directories', () => 
     ['ignores a failed log directory', [dir(40 * GB, 100 * GB), dir(null, null, 'KAFKA_STORAGE_ERROR')], 40 * GB],
     ['returns unknown if a log directory reports no size', [dir(40 * GB, 100 * GB), dir(null, null)], null],
   ])('%s', (_, dirs, free) => {
-    expect(computeLogDirFreeBytes(dirs)).toBe(free)
+    expect(measureBrokerSpace(1, dirs).freeBytes).toBe(free)
+  })
+})
+
+describe('brokers on file systems that the platform has identified', () => {
+  /** Each broker has one log directory for each of its file systems, with 10 of 20 GiB free. `?` is not identified. */
+  const surveyDisks = (...brokers: readonly string[]) =>
+    brokers.reduce((survey, letters, at) => {
+      const dirs = [...letters].map((letter, index) => ({ letter, path: `/disk${index}` }))
+      const volumes = dirs.map(({ letter, path }) =>
+        makeVolume(path, { path, totalBytes: asKnown(20 * GB), ...(letter !== '?' && { fileSystem: letter }) }),
+      )
+      const logDirs = dirs.map(({ path }) => ({
+        path: `${path}/log`,
+        error: null,
+        usableBytes: 10 * GB,
+        totalBytes: 20 * GB,
+      }))
+      return changeBroker(changeNode(survey, `kafka${at + 1}`, { volumes }), at + 1, { logDirs: asKnown(logDirs) })
+    }, makeHealthySurvey())
+  const check = (needs: readonly PartitionSpaceNeed[], ...brokers: readonly string[]) =>
+    room(needs, listReportedSpace(surveyDisks(...brokers)))
+
+  it.each<[readonly string[], number]>([
+    [['a', 'a', 'a'], 10],
+    [['a', 'a', 'b'], 20],
+    [['a', 'b', 'c'], 30],
+    [['?', '?', '?'], 30],
+    [['ab', 'cd', 'ef'], 60],
+    [['aa', 'ab', 'b'], 20],
+  ])('prints the free space of %j as %d GiB', (brokers, gb) => {
+    expect(check([need(1, 3)], ...brokers).notes).toEqual([expect.stringContaining(`of ${gb} GiB free`)])
+  })
+
+  it('refuses replicas that fit on each broker, but not on their shared disk', () => {
+    expect(check([need(4, 3)], 'a', 'a', 'a').refused).toMatch(
+      /shared disk of brokers 1, 2, 3 has 10 GiB free but needs 12/,
+    )
+    expect(check([need(6, 3)], 'a', 'b', 'a').refused).toMatch(
+      /shared disk of brokers 1, 3 has 10 GiB free but needs 12/,
+    )
+    expect(check([need(9, 3)], 'a', 'b', 'c').refused).toBeNull()
+    expect(check([need(9, 3)], '?', '?', '?').refused).toBeNull()
+  })
+
+  it('only warns if Kafka may put the replicas on other disks', () => {
+    const { notes, refused } = check([need(8, 2)], 'a', 'a', 'b')
+    expect(refused).toBeNull()
+    expect(notes.join()).toMatch(/shared disk of brokers 1, 2 has 10 GiB free, but would need 10.7/)
+  })
+
+  it('counts a shared disk once in the forecast for a complete loss, also while the brokers are down', () => {
+    const survey = surveyDisks('a', 'a', 'a')
+    for (const each of [survey, { ...survey, brokers: asKnown([]) }])
+      expect(room([need(7, 3)], predictEmptyDisks(each)).refused).toMatch(/has 20 GiB free but needs 21/)
   })
 })

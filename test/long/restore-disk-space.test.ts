@@ -103,7 +103,7 @@ describe.runIf(canMountTmpfs())('a restore on small disks', { timeout: minutes(1
       newDeadline(),
     )
     expect(measureFree(labs)).toBeLessThan(REPLICA_BYTES)
-    const grants = [...grantRecovery(NAME, 'lose-data'), '--accept-loss', 'all']
+    const grants = [...grantRecovery(NAME, 'delete', 'lose-data'), '--accept-loss', 'all']
     expectExit(await kdr('recover', 'topic', 'orders', '--to-time', moment, '--cluster', NAME, ...grants), 0)
     await expectAllRecords('orders')
   })

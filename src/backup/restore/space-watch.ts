@@ -93,8 +93,8 @@ export class LoadSpaceWatch {
   #trend: SpaceTrend = new Map()
   #readAt = Number.NEGATIVE_INFINITY
   #reading: Promise<void> | null = null
-  /** The allowance that the last successful reading has given. */
-  #granted = Number.POSITIVE_INFINITY
+  /** The allowance that the last successful reading has given, or null if there was none. */
+  #granted: number | null = null
   /** The bytes that this process may still send before the next reading. */
   allowance = 0
 
@@ -114,7 +114,8 @@ export class LoadSpaceWatch {
    * one, the requests in flight would falsify the reading.
    */
   get isRunningLow(): boolean {
-    return this.#granted >= LARGE_ALLOWANCE_BYTES && this.allowance < this.#granted / 4
+    const granted = this.#granted ?? 0
+    return granted >= LARGE_ALLOWANCE_BYTES && this.allowance < granted / 4
   }
 
   get isDue(): boolean {
@@ -158,8 +159,10 @@ export class LoadSpaceWatch {
       reportProgress({ detail: 'waiting until the brokers free the space of the deleted topics' })
       await clock.sleep(DELETION_POLL_INTERVAL_MS, signal)
     }
+    // If the very first reading fails, the next one follows at once, so that one missed answer lifts no limit.
+    const isFirst = this.#readAt === Number.NEGATIVE_INFINITY
+    this.allowance = this.#granted ?? (isFirst ? 0 : Number.POSITIVE_INFINITY)
     this.#readAt = clock.monotonic()
-    this.allowance = this.#granted
   }
 
   /** Reads the space and the progress, and sets `#granted`. Returns null if there is nothing to judge. */

@@ -98,6 +98,19 @@ it('stops early on a shared disk that is too small, and finishes in a resume onc
   expect(await dumpOrders(target)).toEqual(await dumpOrders(simulation))
 })
 
+it('stops early although the brokers miss the first reading of the load', async () => {
+  const { store, name } = await backUp()
+  const target = openSimulation({ topics: [], groups: [] })
+  const disks = useDisks(target, 2.5 * REPLICA_BYTES, true)
+  const { logDirs } = target.ports.kafka
+  let misses = 0
+  // Only the readings of a load have options.
+  target.ports.kafka.logDirs = (ids, signal, options) =>
+    options !== undefined && ++misses <= 3 ? Promise.reject(new Error('no answer')) : logDirs(ids, signal, options)
+  expect((await executeRun(composeRestore(target, store, { name }).deps)).exit).toBe('stopped')
+  expect(disks.minFree).toBeGreaterThan(0.7)
+})
+
 it('finishes a rebuild that fills equal disks to 85 %', async () => {
   const loss = await backUp()
   const before = await dumpOrders(loss.simulation)

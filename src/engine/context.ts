@@ -212,7 +212,7 @@ export const createReadWorld = (
   memory: SurveyMemory,
   ofRun: Pick<ReadWorld, 'saveEvidence' | 'saveFile' | 'hasSettled' | 'listOpened'>,
 ): ReadWorld => ({
-  ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
+  ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'registry', 'files']),
   diagnose: deps.diagnose,
   incident: toRehearsalIncidentLog(deps.incident),
   history: deps.history,

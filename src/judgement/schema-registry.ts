@@ -36,7 +36,7 @@ import { joinTruncated } from './findings.ts'
 import { describeUndecodableTopics } from './schema-ids.ts'
 
 /** A registry that has run for less than this may still be reading its topic (kafkastore.init.timeout.ms is 60 s). */
-const REGISTRY_STARTUP_MS = minutes(2)
+export const REGISTRY_STARTUP_MS = minutes(2)
 
 /** Returns null if there is no view. Only `registry.known` tells whether the cluster has no registry. */
 export const getRegistryView = ({ registry }: Survey): RegistryView | null => (registry.known ? registry.value : null)
@@ -376,6 +376,12 @@ export const listRegistryRestarts = (now: Survey): readonly RegistryRestartNeed[
 export const isLeftInImportMode = (view: RegistryView): boolean =>
   view.instances.some(({ mode }) => isKnownAs(mode, 'IMPORT'))
 
+/** Whether the instance may still have its memory: it answers, hangs, or kdr cannot tell. */
+export const mayInstanceRun = ({ reads, hangs }: RegistryInstance): boolean => hangs === true || !isKnownFalse(reads)
+
+export const nameInstances = (instances: readonly RegistryInstance[]): readonly string[] =>
+  instances.map(({ member, url }) => member ?? url)
+
 export const listAnsweringUrls = (now: Survey): readonly string[] =>
   (getRegistryView(now)?.instances ?? []).filter(({ reads }) => isKnownTrue(reads)).map(({ url }) => url)
 
@@ -396,15 +402,18 @@ export const subtractSchemas = (expected: readonly SchemaKey[], actual: readonly
 
 const undelete = (keys: readonly SchemaKey[]) => keys.map((key) => ({ ...key, deleted: false }))
 
+/** Lists, once each, the versions of `keys` that `others` lack. A soft deletion makes no difference. */
+export const listSchemasNotIn = (keys: readonly SchemaKey[], others: readonly SchemaKey[]): readonly SchemaKey[] => [
+  ...new Map(subtractSchemas(undelete(keys), undelete(others)).map((key) => [toSchemaIdentity(key), key])).values(),
+]
+
 /**
  * Lists the versions of `earlier` that the topic lacks without a record of their deletion. Empty if it was not read.
  */
 export const listLostSchemas = ({ stored }: RegistryView, earlier: readonly SchemaKey[]): readonly SchemaKey[] => {
   if (!stored.known) return []
   const removed = new Set(stored.value.removed)
-  return subtractSchemas(undelete(earlier), undelete(stored.value.keys)).filter(
-    (key) => !removed.has(toVersionKey(key)),
-  )
+  return listSchemasNotIn(earlier, stored.value.keys).filter((key) => !removed.has(toVersionKey(key)))
 }
 
 /** Lists the schemas of `inMemory` that the topic has lost, and that the manifest lacks too. */

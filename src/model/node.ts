@@ -701,3 +701,6 @@ export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[])
     (each) => !isKnownAs(each.state, 'running') || !isKnownAs(each.waiting, null) || hasOldRevision(each),
   )
 }
+
+/** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
+export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]

@@ -66,9 +66,13 @@ export const isNamedBy = (
   { name, selectedBy }: Pick<KafkaApplication, 'name' | 'selectedBy'>,
 ): boolean => entry === name || entry === selectedBy?.pattern
 
+/** Whether the application has no instances, although kdr has not stopped it. */
+export const isSwitchedOff = ({ replicas, savedReplicas }: KafkaApplication): boolean =>
+  replicas === 0 && savedReplicas === null
+
 /** Whether a pattern selects the application although a person has scaled it to 0. A recovery leaves it alone. */
-export const isSwitchedOffInPattern = ({ selectedBy, replicas, savedReplicas }: KafkaApplication): boolean =>
-  selectedBy !== undefined && replicas === 0 && savedReplicas === null
+export const isSwitchedOffInPattern = (application: KafkaApplication): boolean =>
+  application.selectedBy !== undefined && isSwitchedOff(application)
 
 /** What the patterns of these applications leave out, one line for each pattern. */
 export const describeLeftOut = (applications: readonly KafkaApplication[]): readonly string[] =>

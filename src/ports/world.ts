@@ -85,7 +85,8 @@ export interface IncidentLog {
 }
 
 /** What every step gets: the ports that read, the surveys, and the run's folder. */
-export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
+export interface ReadWorld
+  extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'registry' | 'files'> {
   /**
    * The few Kafka requests that a step sends itself, because they depend on what it has read. All others are part of a
    * survey.
@@ -144,7 +145,6 @@ export interface WriteWorld extends ReadWorld {
   /** The id of the run. kdr's test topics have it in their names, so that a resumed run finds them. */
   readonly run: string
   readonly kafka: KafkaReader
-  readonly registry: SchemaRegistryReader
   readonly change: WritePorts
   /**
    * For a single call of `change` that waits and then changes more. Throws if the lock is lost, or if it had expired, so

@@ -20,7 +20,7 @@ import {
   replaySchemaRecords,
   type SchemaRecord,
 } from '../model/schemas/records.ts'
-import type { ReadPorts } from '../ports/world.ts'
+import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
 import { readEveryPartition, readSchemaVersions, readSubjectSettings } from './read-schemas.ts'
 
@@ -29,7 +29,7 @@ import { readEveryPartition, readSchemaVersions, readSubjectSettings } from './r
  * Returns null if none answers, and then adds the errors to `missing`.
  */
 const readServedSchemas = async (
-  { registry }: ReadPorts,
+  { registry }: Pick<ReadWorld, 'registry'>,
   view: RegistryView,
   missing: string[],
   signal: AbortSignal,
@@ -61,18 +61,24 @@ export const toRawRecord = ({
   value: value?.toString('base64') ?? null,
 })
 
-/** Builds the manifest of a registry's schemas. Throws only if the signal is aborted. */
+/**
+ * Builds the manifest of a registry's schemas. Without `readsTopic`, it has only what an instance serves. Throws only
+ * if the signal is aborted.
+ */
 export const exportSchemas = async (
-  ports: ReadPorts,
+  ports: Pick<ReadWorld, 'registry' | 'kafka' | 'clock'>,
   view: RegistryView,
   clusterId: string | null,
   signal: AbortSignal,
+  readsTopic = true,
 ): Promise<SchemaManifest> => {
   const missing: string[] = []
   const served = await readServedSchemas(ports, view, missing, signal)
-  const stored = await readEveryPartition(ports.kafka, view.topic, signal).catch(
-    unlessAborted(signal, (error) => void missing.push(`records of ${view.topic}: ${errorMessage(error)}`)),
-  )
+  const stored = readsTopic
+    ? await readEveryPartition(ports.kafka, view.topic, signal).catch(
+        unlessAborted(signal, (error) => void missing.push(`records of ${view.topic}: ${errorMessage(error)}`)),
+      )
+    : undefined
 
   let records: readonly SchemaRecord[] = (stored ?? []).filter((record) => !isCanarySubject(parseSchemaRecord(record)))
   const inTopic = new Set(replaySchemaRecords(records).versions.map(describeSchemaVersion))

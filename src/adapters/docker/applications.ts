@@ -1,18 +1,16 @@
 // Finds the Compose services that use a cluster, stops them for a rebuild of the cluster, and starts them again. The
 // containers of a held application are not removed, and a marker volume (see rebuild-markers.ts) records how many of
 // them were running.
+
 import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
+import { CLEAN_EXIT_CODES } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
+import { isSwitchedOff } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
-import {
-  CLEAN_EXIT_CODES,
-  requireSameAppVersion,
-  type SurveyedApplication,
-  toApplicationRole,
-} from '../system/platforms.ts'
+import { requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
 import { type ComposeClient, listVisibleServices, mustComplete } from './compose.ts'
 import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
@@ -367,8 +365,8 @@ const readAppStatuses = async (
 }
 
 /** Returns whether an operator has stopped this application. kdr leaves it alone unless the configuration names it. */
-const isSwitchedOff = ({ view: { role, replicas, savedReplicas, finished } }: DockerAppStatus): boolean =>
-  role === 'application' && replicas === 0 && savedReplicas === null && !finished
+const isStoppedByHand = ({ view }: DockerAppStatus): boolean =>
+  view.role === 'application' && isSwitchedOff(view) && !view.finished
 
 /**
  * Returns the applications of the cluster. Those that are switched off or idle are left out, unless they are in
@@ -380,7 +378,7 @@ export const listDockerApplications = async (
   signal: AbortSignal,
 ): Promise<readonly KafkaApplication[]> =>
   (await readAppStatuses(context, named, signal))
-    .filter((status) => named.includes(status.view.name) || !(isSwitchedOff(status) || status.isIdle))
+    .filter((status) => named.includes(status.view.name) || !(isStoppedByHand(status) || status.isIdle))
     .map(({ view }) => view)
 
 /** Reads an application again. Throws if its containers have changed since kdr listed it. */

@@ -1,18 +1,15 @@
 // Lists, stops and starts the applications of a cluster of local processes: its Schema Registries, and the nodes with
 // the role `service`. kdr holds such an application while it rebuilds the cluster. A file named `held` in the node's
 // home folder then records how many instances were running.
+
 import { existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { KdrError } from '../../errors.ts'
 import { type Known, known } from '../../model/known.ts'
+import { CLEAN_EXIT_CODES } from '../../model/node.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
-import {
-  CLEAN_EXIT_CODES,
-  requireSameAppVersion,
-  type SurveyedApplication,
-  toApplicationRole,
-} from '../system/platforms.ts'
+import { requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 import { readNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { isPortListening } from './nodes.ts'

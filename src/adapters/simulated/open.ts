@@ -64,7 +64,7 @@ export const startProcessLife = (world: SimWorld) => {
     coordination: cluster.mode === 'zookeeper' ? createSimZooKeeperReader(context) : null,
     connect: null,
     registry: createSimRegistryReader(context),
-    files: createSimFileReader(files, life),
+    files: createSimFileReader(files, world.runs, life),
   }
   const write: WritePorts = {
     platform: createSimPlatformWriter(context),

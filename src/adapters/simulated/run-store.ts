@@ -90,11 +90,16 @@ export const createSimRunStore = (runs: Map<string, SimStoredRun>, life: Process
   },
 })
 
-/** Returns the reader of the operator's files, which no crash changes. */
-export const createSimFileReader = (files: ReadonlyMap<string, string>, life: ProcessLife): InputFileReader => {
+/** Returns the reader of the operator's files and of the runs' evidence, which no crash changes. */
+export const createSimFileReader = (
+  files: ReadonlyMap<string, string>,
+  runs: ReadonlyMap<string, SimStoredRun>,
+  life: ProcessLife,
+): InputFileReader => {
   const read = async (path: string): Promise<string> => {
     life.throwIfKilled()
-    const text = files.get(path)
+    const [, run = '', name = ''] = /^\/simulated\/runs\/(.+)\/evidence\/(.+)$/.exec(path) ?? []
+    const text = files.get(path) ?? runs.get(run)?.evidence.get(name)
     if (text === undefined) throw new KdrError(`cannot read ${path}`, { code: 'file-unreadable', exit: 'usage' })
     return text
   }

@@ -71,9 +71,6 @@ export const keepsClusterData = ({ roles }: { readonly roles: readonly NodeRole[
 export const compareNodeNames = (a: { readonly name: string }, b: { readonly name: string }): number =>
   compareNames(a.name, b.name)
 
-/** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
-export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
-
 const SIGNAL_NAMES = new Map(Object.entries(constants.signals).map(([name, number]) => [number, name]))
 
 /**

@@ -10,7 +10,6 @@ import type { Tasks } from '../../engine/outline.ts'
 import type { RunbookPart, Step } from '../../engine/step.ts'
 import { stillStoppedGuard } from '../../judgement/guards/still-stopped.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
-import { checkRegistryHealth } from '../../judgement/registry-health.ts'
 import { explainUnread, hasFacts } from '../../model/facts.ts'
 import type { Survey } from '../../model/survey.ts'
 import {
@@ -26,7 +25,6 @@ import { checkStability, verifyRecovery } from '../../steps/checks/verify-recove
 import {
   discoverApplications,
   findApplicationSkipReason,
-  hasApplicationRole,
   startApplications,
   stopApplications,
 } from '../../steps/rebuild/applications.ts'
@@ -42,9 +40,9 @@ import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum 
 import { checkKeptVolumes, createKeptVolumesLossMeter, startOnKeptVolumes } from '../../steps/rebuild/kept-volumes.ts'
 import { inspectLeftClaims, setOldDisksAside } from '../../steps/rebuild/old-disks.ts'
 import { startOtherServices } from '../../steps/rebuild/other-services.ts'
+import { planRegistryRebuild } from '../../steps/rebuild/registry.ts'
 import { checkStillStopped } from '../../steps/rebuild/still-stopped.ts'
 import { restoreBrokerSettings, restoreScramUsers } from '../../steps/rebuild/users-and-configs.ts'
-import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { showClientNeeds } from '../../steps/restore/client-needs.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients } from '../../steps/restore/clients.ts'
@@ -74,7 +72,6 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { restoreQuotas } from '../../steps/restore/quotas.ts'
 import { replaceWrittenTopics, saveWrittenTopics } from '../../steps/restore/replace-written.ts'
 import { planSchemaIdSkip, type SchemaIdSkip } from '../../steps/restore/schema-ids.ts'
-import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
 import type { WatchedStage } from '../../steps/restore/stage.ts'
 import { forEachFirstStage, planWatchedStages } from '../../steps/restore/stages.ts'
 import { enterLoadMode, expireOldRecords, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
@@ -249,12 +246,12 @@ const wireRestore = (
   })
 
   const problems: ApplicationProblems = new Map()
-  const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
+  const registry = planRegistryRebuild(restore, applications, health)
   const criteria = {
     through: () => newBrokers.value().brokers,
     before: () => null,
     thresholds,
-    extraChecks: (now: Survey) => [...checkQuorumHealth(now), ...(hasRegistry() ? checkRegistryHealth(now, []) : [])],
+    extraChecks: (now: Survey) => [...checkQuorumHealth(now), ...registry.checkHealth(now)],
     extraAspects: ['registry', 'schemas'] as const,
     loss: createUnknownLossMeter('records written after the backup cannot be counted', 'backup'),
   }
@@ -274,7 +271,14 @@ const wireRestore = (
     }),
 
     findApplications: applications.step,
-    stopApplications: stopApplications(applications, { isRestored: () => coverage.value().whole, checkStillLost }),
+    stopApplications: [
+      registry.memory.step,
+      stopApplications(applications, {
+        isRestored: () => coverage.value().whole,
+        checkStillLost,
+        memory: registry.memory,
+      }),
+    ],
     setOldDisksAside: oldDisks === null ? [] : [setOldDisksAside(oldDisks, () => lossCheck.value().how === 'old')],
     deploy: applyDeployment(rebuild?.deployment ?? [], declaredLosses, rebuild?.movedFrom),
     waitForQuorum: waitForNewQuorum(),
@@ -331,12 +335,7 @@ const wireRestore = (
     ],
 
     repairGroupOffsets: repairGroupOffsets(),
-    startSchemaRegistry: [
-      ...restoreSchemas(restore),
-      startApplications('schema-registry', applications, health),
-      probeSchemaRegistry(null, () => (hasRegistry() ? null : 'there is no Schema Registry')),
-      checkSchemasOfRestore(restore, hasRegistry),
-    ],
+    startSchemaRegistry: registry.start,
     startConnect: startApplications('connect', applications, health),
     startApplications: [startApplications('application', applications, health), startOtherServices()],
     sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems),

@@ -18,6 +18,8 @@ import { arrangeTasks, defineNumberedSteps, toOutline } from '../../engine/outli
 import type { Runbook } from '../../engine/step.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import type { RecoveryStoreOpener } from '../../steps/data/context.ts'
+import { reportRegistryState } from '../../steps/registry/report-state.ts'
+import { saveRegistryMemory } from '../../steps/registry/save-memory.ts'
 import { restoreClientSettings } from '../../steps/restore/client-settings.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
@@ -41,7 +43,12 @@ import { checkRestoreTarget, chooseBackupChain } from '../../steps/restore/plan.
 import { listPlannedTopics } from '../../steps/restore/plan-views.ts'
 import { restoreQuotas } from '../../steps/restore/quotas.ts'
 import { planSchemaIdSkip } from '../../steps/restore/schema-ids.ts'
-import { checkSchemasOfRestore, restoreSchemas } from '../../steps/restore/schemas.ts'
+import {
+  bringsSchemasBack,
+  checkSchemasOfRestore,
+  loadBackupSchemas,
+  restoreSchemas,
+} from '../../steps/restore/schemas.ts'
 import { forEachFirstStage, planStages } from '../../steps/restore/stages.ts'
 import { enterLoadMode, restoreTopicConfigs } from '../../steps/restore/topic-configs.ts'
 import { createRestoredTopics, deleteReplacedTopics } from '../../steps/restore/topics.ts'
@@ -146,6 +153,7 @@ const wireRestore = (
   const { main } = stages
   const quotas = restoreQuotas(guarded)
   const schemaIds = planSchemaIdSkip(restore)
+  const memory = saveRegistryMemory(loadBackupSchemas(restore))
 
   // The main stage has no verification of its own. The final verification covers it, and then all planned topics count
   // as verified.
@@ -157,7 +165,7 @@ const wireRestore = (
   const tasks = {
     chooseBackup: chosenBackup.step,
     checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
-    findClients: clients.step,
+    findClients: [...(options.ignoresSchemas ? [] : [memory.step]), clients.step],
     planLoad: [order.step, ...(sharing?.loaders === undefined ? [] : [startLoaderPods(main, sharing.loaders)])],
 
     deleteReplacedTopics: [
@@ -203,7 +211,13 @@ const wireRestore = (
       waitForOperators(restore),
       restoresNoTopic(options) ? verifyAclsAndQuotas(restore) : verifyRestoredTopics(restore),
     ],
-    checkSchemas: options.ignoresSchemas ? [] : [...restoreSchemas(restore), checkSchemasOfRestore(restore)],
+    checkSchemas: options.ignoresSchemas
+      ? []
+      : [
+          ...restoreSchemas(restore, memory),
+          checkSchemasOfRestore(restore),
+          reportRegistryState({ memory, applies: (world) => bringsSchemasBack(restore, world) }),
+        ],
     compare: comparison.step,
     openTopics: [
       liftLeftoverFence('lift-fence', (world) => advanceAllToVerified(world).usable),

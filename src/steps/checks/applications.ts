@@ -8,6 +8,7 @@ import type { Message } from '../../model/advice.ts'
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { isMissedAnswer } from '../../model/missed-answers.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { isSwitchedOff } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
@@ -22,6 +23,7 @@ import {
   findApplicationProblem,
   surveyApplications,
 } from '../rebuild/applications.ts'
+import { adviseOnSwitchedOff } from '../rebuild/switched-off.ts'
 
 /** The problems found so far, by the name of the application, or under `TEST_EVENT_KEY` for the test event. */
 export type ApplicationProblems = Map<string, Message>
@@ -36,14 +38,22 @@ interface ApplicationNamesTarget {
   readonly names: readonly string[]
 }
 
+/** Returns the applications that were already stopped when the rebuild found them, and still are. */
+const listSwitchedOff = ({ applications }: FoundApplications, now: SurveyWith<'applications'>) =>
+  now.applications.value.filter(
+    (each) => isSwitchedOff(each) && applications.some(({ name, count }) => name === each.name && count === null),
+  )
+
 /**
  * Returns the applications that should be running: those that an earlier step has found or missed, and those that the
- * rebuild of the cluster has created since.
+ * rebuild of the cluster has created since. One that a person has stopped is not among them.
  */
 export const listExpectedApplications = (
-  { applications, missing: notFoundEarlier }: FoundApplications,
+  found: FoundApplications,
   now: SurveyWith<'applications'>,
 ): readonly ExpectedApplication[] => {
+  const { applications, missing: notFoundEarlier } = found
+  const switchedOff = new Set(listSwitchedOff(found, now).map(({ name }) => name))
   const surveyed = now.applications.value
   const stillNotFound = notFoundEarlier.filter((entry) =>
     surveyed.every(({ selectedBy }) => selectedBy?.pattern !== entry),
@@ -54,7 +64,7 @@ export const listExpectedApplications = (
     ({ name, replicas, savedReplicas }) =>
       (replicas > 0 || savedReplicas !== null) && knownEarlier.every((each) => each.name !== name),
   )
-  return [...knownEarlier, ...created]
+  return [...knownEarlier, ...created].filter(({ name }) => !switchedOff.has(name))
 }
 
 /**
@@ -143,8 +153,11 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
       if (!hasFacts(now, 'applications')) return explainUnread(now, 'applications')
       const others = describeStoppedServices(now, problems)
       const names = listExpectedApplications(found.value(), now).map(({ name }) => name)
-      if (problems.size === 0)
-        return { target: { names, down: adviseOnStoppedServices(now), ...(others !== '' && { others }) } }
+      const down = [
+        ...adviseOnSwitchedOff(listSwitchedOff(found.value(), now), now, world.platform.commands),
+        ...adviseOnStoppedServices(now),
+      ]
+      if (problems.size === 0) return { target: { names, down, ...(others !== '' && { others }) } }
 
       const text = Array.from(problems, ([name, problem]) =>
         compact([name, problem, found.startErrors.get(name)]).join(': '),

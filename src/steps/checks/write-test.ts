@@ -12,7 +12,7 @@ import type { Survey } from '../../model/survey.ts'
 import { hasFailedWrite, type RegistryWriteOutcome, type WriteTest } from '../../model/write-test.ts'
 import { poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { seconds } from '../../units.ts'
+import { type Millis, seconds } from '../../units.ts'
 import { type CanaryTarget, planCanary, testBrokerWrites } from './canary.ts'
 
 /** Every test uses the same subject, so that the next one removes a setting that a failed one has left. */
@@ -36,6 +36,21 @@ const writeAndReadBack = async ({ registry, change, clock }: ActWorld, url: stri
   if (found !== level) throw new Error('the write was accepted, but has not arrived in the memory of this instance')
 }
 
+/** Repeats a write while the registry may be electing its leader. Karapace takes none for 5 s after an election. */
+export const retryRegistryWrite = <T>(
+  { clock, reportProgress }: ActWorld,
+  write: () => Promise<T>,
+  signal: AbortSignal,
+  timeout: Millis = ELECTION_MS,
+): Promise<T> =>
+  retry(clock, write, {
+    when: (error) => !isRefusal(error),
+    every: seconds(1),
+    timeout,
+    signal,
+    onWait: (error) => reportProgress({ detail: `the registry takes no write yet: ${errorMessage(error)}` }),
+  })
+
 export type TestedInstance = Pick<RegistryInstance, 'url' | 'member'>
 
 /** Stops at the first instance that fails. The leader comes first, because its failure would fail all the others. */
@@ -45,8 +60,7 @@ export const testRegistryWrites = async (
   signal: AbortSignal,
   retryFor = ELECTION_MS,
 ): Promise<RegistryWriteOutcome> => {
-  const attempt = (work: () => Promise<void>) =>
-    retry(world.clock, work, { when: (error) => !isRefusal(error), every: seconds(1), timeout: retryFor, signal })
+  const attempt = (work: () => Promise<void>) => retryRegistryWrite(world, work, signal, retryFor)
   const judgeError = ({ url, member: node }: TestedInstance, error: unknown): RegistryWriteOutcome =>
     isRefusal(error)
       ? { result: 'not-tested', detail: errorMessage(error), node: null }
@@ -95,6 +109,8 @@ interface WriteTestSpec {
   /** What to test. With `registry`, kdr tests Kafka only after a failed write, to find out which is at fault. */
   readonly of: 'cluster' | 'registry'
   readonly receipt: Receipt<WriteTest>
+  /** How long to repeat a write that the registry fails. By default, as long as an election takes. */
+  readonly retryFor?: Millis
   /** Returns the instances to test, or the reason to test nothing. */
   readonly select: (
     now: Survey,
@@ -111,7 +127,7 @@ export const describeWriteTest = ({ kafka, registry }: WriteTest): readonly stri
   )
 
 /** Builds the task. A failed write does not fail it: the result is in `receipt`. */
-export const testWrites = ({ id, of, receipt, select }: WriteTestSpec): Step =>
+export const testWrites = ({ id, of, receipt, retryFor, select }: WriteTestSpec): Step =>
   perform<WriteTestTarget, WriteTest>({
     id,
     title: 'Test a write',
@@ -151,7 +167,7 @@ export const testWrites = ({ id, of, receipt, select }: WriteTestSpec): Step =>
       if (instances.length === 0 || kafka?.result === 'failed') return { kafka, registry: null }
       if (reasonToSkipRegistry !== null)
         return { kafka, registry: { result: 'not-tested', detail: reasonToSkipRegistry, node: null } }
-      const registry = await testRegistryWrites(world, instances, signal)
+      const registry = await testRegistryWrites(world, instances, signal, retryFor)
       return { kafka: kafka ?? (registry.result === 'failed' ? await testKafka() : null), registry }
     },
     summary: (result) =>

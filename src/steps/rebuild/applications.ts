@@ -34,6 +34,8 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
+import { listMemoryRisks, type RegistryMemory } from '../registry/save-memory.ts'
+import { omitSwitchedOffInstances } from './switched-off.ts'
 
 interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
   /** The number of instances to start again, or null if it is not known. */
@@ -83,7 +85,7 @@ const formatInstances = (name: string, count: number): string => (count === 1 ? 
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
   const descriptions = applications.map(({ name, count }) =>
-    count === null ? `${name} (already scaled to 0, not by kdr)` : formatInstances(name, count),
+    count === null ? `${name} (already stopped, and stays so)` : formatInstances(name, count),
   )
   const found = descriptions.length === 0 ? 'no application was found' : joinTruncated(descriptions, 10)
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
@@ -149,8 +151,9 @@ const includeNewApplications = (
   return [...applications, ...created]
 }
 
-export const hasApplicationRole = (found: Decision<FoundApplications>, role: ApplicationRole): boolean =>
-  found.valueOrNull()?.applications.some((each) => each.role === role) === true
+/** Whether the rebuild stops and starts a Schema Registry. It starts none that a person has stopped. */
+export const restartsRegistry = (found: Decision<FoundApplications>): boolean =>
+  found.valueOrNull()?.applications.some(({ role, count }) => role === 'schema-registry' && count !== null) === true
 
 /**
  * Returns why the restored records can no longer be compared with the backup: an application has started and may have
@@ -225,14 +228,21 @@ const applicationClaimsGuard: Guard<StopApplicationsTarget> = defineGuard({
     applications.flatMap(({ name }) => findSurveyedApplication(now, name) ?? []).map(checkApplicationClaims),
 })
 
-const warnOfSchemasInMemory = (now: Survey, { applications }: StopApplicationsTarget): readonly string[] =>
-  hasFacts(now, 'applications') &&
-  applications.some(({ name }) => findSurveyedApplication(now, name)?.role === 'schema-registry') &&
-  mayHoldLastSchemas(now)
+/** A rebuild has saved the registry's memory, and warns only where it could not. A failover saves none. */
+const warnOfSchemasInMemory = (
+  now: Survey,
+  { applications }: StopApplicationsTarget,
+  rebuild: RebuildState | null,
+): readonly string[] => {
+  if (!hasFacts(now, 'applications')) return []
+  if (applications.every(({ name }) => findSurveyedApplication(now, name)?.role !== 'schema-registry')) return []
+  if (rebuild !== null) return listMemoryRisks(rebuild.memory.value())
+  return mayHoldLastSchemas(now)
     ? [
         `first run ${nameCommand('schemas export')}: the stop of the Schema Registry erases the schemas that are newer than the backup`,
       ]
     : []
+}
 
 const checkApplicationsStopped = (now: ApplicationSurvey, { applications }: StopApplicationsTarget): StepProgress => {
   const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
@@ -266,6 +276,7 @@ interface RebuildState {
   /** Whether every record is back, so that no application needs to stop. */
   readonly isRestored: () => boolean
   readonly checkStillLost: StillLostCheck
+  readonly memory: Decision<RegistryMemory>
 }
 
 /** Builds the step that stops the applications. `rebuild` is null in a failover, which does not start them again. */
@@ -284,7 +295,7 @@ export const stopApplications = (
     recheckOnResume: true,
     aspects: ['applications'],
     guards: [applicationUnmanagedGuard, applicationClaimsGuard],
-    warnings: warnOfSchemasInMemory,
+    warnings: (now, target) => warnOfSchemasInMemory(now, target, rebuild),
     budget: { expected: seconds(30), deadline: minutes(10) },
     resolve: async (world) => {
       if (rebuild?.isRestored()) return { nothing: 'every record is already restored' }
@@ -429,7 +440,11 @@ export const findApplicationProblem = async (
   const hasStoppedPeers = now.applications.value.some(
     (each) => each.role === role && each.replicas === 0 && each.savedReplicas !== null,
   )
-  return (hasStoppedPeers ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
+  // Only a rebuild passes a `count`. It leaves the instances stopped that a person has stopped.
+  const judged = count ? omitSwitchedOffInstances(now) : now
+  return (
+    (hasStoppedPeers ? null : ROLE_SPECS[role].findProblem?.(judged)) ?? (await checkHealthUrls(world, urls, signal))
+  )
 }
 
 const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>

@@ -14,7 +14,8 @@ import { retry } from '../../ports/retry.ts'
 import type { SchemaText } from '../../ports/services.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { readSchemaVersions } from '../../survey/read-schemas.ts'
-import { seconds } from '../../units.ts'
+import { type Millis, seconds } from '../../units.ts'
+import { retryRegistryWrite } from '../checks/write-test.ts'
 import { reloadSchemaManifest, type SchemaManifestFile } from './assess.ts'
 import { checkRecordSchemas, describeRecordCoverage, listRecordShortfalls } from './check-records.ts'
 
@@ -44,7 +45,7 @@ const INCOMPATIBLE_FIELDS = [{ name: 'run', type: 'long' }]
 const probeWrites = async (
   world: WriteWorld,
   { subject, urls }: RegistryProbeTarget,
-  mayTakeId: boolean,
+  { mayTakeId, retryFor }: { readonly mayTakeId: boolean; readonly retryFor: Millis | undefined },
   signal: AbortSignal,
 ): Promise<Pick<RegistryProbeResult, 'hasWritten' | 'isReadBack' | 'leftover' | 'problems'>> => {
   const { registry } = world.change
@@ -70,7 +71,7 @@ const probeWrites = async (
 
   let leftover: string | undefined
   try {
-    await test('a write fails', write())
+    await test('a write fails', retryRegistryWrite(world, write, signal, retryFor))
     for (const url of problems.length === 0 && mayTakeId ? urls : []) {
       const ask = (fields: readonly object[]) =>
         world.registry.compatible(url, subject, buildAvroRecord(subject, fields), signal)
@@ -80,9 +81,9 @@ const probeWrites = async (
       await test(`${url} calls an incompatible schema compatible`, ask(INCOMPATIBLE_FIELDS), true)
     }
   } finally {
-    const removal = mayTakeId
-      ? registry.remove(firstUrl, subject, signal)
-      : registry.configure(firstUrl, subject, null, signal)
+    const remove = () =>
+      mayTakeId ? registry.remove(firstUrl, subject, signal) : registry.configure(firstUrl, subject, null, signal)
+    const removal = problems.length > 0 ? remove() : retryRegistryWrite(world, remove, signal)
     leftover =
       (await removal.catch(
         unlessAborted(signal, (error) => `${subject} could not be removed: ${errorMessage(error)}`),
@@ -93,11 +94,11 @@ const probeWrites = async (
 
 /**
  * Builds the step. `file` is an export of the schemas to compare with, if there is one. The step adds its result to the
- * survey as `schemas`.
+ * survey as `schemas`. `retryFor` is how long it repeats a failed write; by default, as long as an election takes.
  */
 export const probeSchemaRegistry = (
   file: SchemaManifestFile | null,
-  skipReason: () => string | null = () => null,
+  { skipReason, retryFor }: { readonly skipReason?: () => string | null; readonly retryFor?: Millis } = {},
 ): Step =>
   act<RegistryProbeTarget>({
     id: 'probe-registry',
@@ -110,8 +111,8 @@ export const probeSchemaRegistry = (
     budget: { expected: seconds(10) },
     guards: [],
     resolve: async (world) => {
-      const nothing = skipReason()
-      if (nothing !== null) return { nothing }
+      const nothing = skipReason?.()
+      if (nothing) return { nothing }
       const urls = listAnsweringUrls(await world.survey())
       if (urls.length === 0) return { unknown: 'no instance of the registry answers' }
       return { target: { subject: `${CANARY_SUBJECT_PREFIX}${world.clock.randomHex(6)}`, urls } }
@@ -129,7 +130,7 @@ export const probeSchemaRegistry = (
       const records = await checkRecordSchemas(world, { urls, versions, saved, topics: null }, signal)
       // If some records cannot be decoded, register no test schema. It could get the id of one of their lost schemas,
       // and Karapace would keep serving it under that id even after its deletion.
-      const writes = await probeWrites(world, target, records.undecodable.length === 0, signal)
+      const writes = await probeWrites(world, target, { mayTakeId: records.undecodable.length === 0, retryFor }, signal)
       return { schemas: known({ ...records, ...writes }, `probe ${subject}`) }
     },
     expect: (now) => now,

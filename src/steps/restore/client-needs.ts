@@ -7,7 +7,9 @@ import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
 import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
 import { compact, unique } from '../../collections.ts'
 import { inspect, type Step } from '../../engine/step.ts'
+import { listAnsweringUrls } from '../../judgement/schema-registry.ts'
 import { isGroupRunning } from '../../model/contents.ts'
+import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type FollowUp, formatFollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -37,6 +39,7 @@ interface ClientFacts {
   readonly statefulGroups: readonly string[]
   /** The topics that no fence protects. */
   readonly unfenced: readonly string[]
+  readonly hasRunningRegistry: boolean
   /**
    * The topics and groups whose clients have met the restore: a client has used them before they were restored, or the
    * fence has refused it.
@@ -95,7 +98,11 @@ const listNeedsBeforeOpening = (facts: ClientFacts): readonly FollowUp[] =>
     facts.isBeforeLoad &&
       facts.unfenced.length > 0 && {
         kind: 'stop-clients',
-        text: 'stop the clients that run outside the platform, until their topics open. kdr cannot keep them out',
+        text: compact([
+          'stop the clients that run outside the platform, until their topics open. kdr cannot keep them out',
+          // A run shows this advice before it has saved the registry's memory.
+          facts.hasRunningRegistry && `Before you stop the Schema Registry, run ${nameCommand('schemas export')}`,
+        ]).join('. '),
         topics: facts.unfenced,
       },
     facts.statefulGroups.length > 0 && {
@@ -192,6 +199,7 @@ export const showClientNeeds = (
       mustStopConnect: unconfirmed.length > 0,
       statefulGroups: listStatefulGroups(metadata),
       unfenced: planned.filter((topic) => !fencedTopics.has(topic) && !openTopics.has(topic)),
+      hasRunningRegistry: listAnsweringUrls(await world.survey([])).length > 0,
       met: {
         topics: unique([...progress.listWritten(), ...(isBeforeLoad ? [] : fenced)]),
         groups: (fenced.length > 0 && !isBeforeLoad ? groups : progress.listEarlyGroups()).map(({ group }) => group),

@@ -5,14 +5,16 @@ import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { getBackupSchemasTopic, listExportedRecords, readStoredRecords } from '../../backup/read/saved-schemas.ts'
 import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
 import { createTopicMatcher } from '../../backup/topic-selection.ts'
-import type { Step } from '../../engine/step.ts'
+import type { Decision, Step } from '../../engine/step.ts'
 import { getRegistryView, listAnsweringUrls } from '../../judgement/schema-registry.ts'
 import { kdr } from '../../model/advice.ts'
 import { joinSchemaRecords } from '../../model/schemas/merge.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { ReadWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { checkRestoredSchemas } from '../registry/check-records.ts'
 import { replaySchemas, type SavedSchemasLoader } from '../registry/replay.ts'
+import { addSavedMemory, type RegistryMemory } from '../registry/save-memory.ts'
 import { openChosenChain, type RestoreContext, readChosenMetadata, restoresData } from './context.ts'
 
 /**
@@ -26,6 +28,9 @@ export const restoresSchemas = ({ options }: Pick<RestoreContext, 'options'>, me
   )
 }
 
+export const bringsSchemasBack = async (restore: RestoreContext, world: ReadWorld): Promise<boolean> =>
+  restoresData(restore) && restoresSchemas(restore, await readChosenMetadata(restore, world))
+
 /** Refuses to replace a topic that a running registry uses. Returns null if no registry uses it now. */
 export const refuseRegistryTopic = (now: Survey, topic: string, backup: string) =>
   getRegistryView(now)?.topic === topic && listAnsweringUrls(now).length > 0
@@ -35,22 +40,32 @@ export const refuseRegistryTopic = (now: Survey, topic: string, backup: string) 
       }
     : null
 
-/**
- * Returns the steps that add the missing schemas. They must come after the verification of the loaded topics, because
- * they may append to the registry's topic, whose end offset would then differ from the plan.
- */
-export const restoreSchemas = (restore: RestoreContext): readonly Step[] => {
-  const load: SavedSchemasLoader = async (world, signal) => {
+/** Returns the function that reads the schemas of the backup. That returns null if the restore leaves them out. */
+export const loadBackupSchemas =
+  (restore: RestoreContext): SavedSchemasLoader =>
+  async (world, signal) => {
     const metadata = await readChosenMetadata(restore, world, signal)
     if (!restoresData(restore) || !restoresSchemas(restore, metadata)) return null
     const topic = getBackupSchemasTopic(metadata)
+    const { archives } = await openChosenChain(restore, world, signal)
+    const backupRecords = await readStoredRecords(listStoredPartitions(archives, [topic]), signal)
+    return { topic, records: joinSchemaRecords(backupRecords, listExportedRecords(metadata)) }
+  }
+
+/**
+ * Returns the steps that add the missing schemas of the backup, and those that kdr has saved from `memory`. They must come after the verification of the loaded topics, because
+ * they may append to the registry's topic, whose end offset would then differ from the plan.
+ */
+export const restoreSchemas = (restore: RestoreContext, memory: Decision<RegistryMemory>): readonly Step[] => {
+  const load: SavedSchemasLoader = async (world, signal) => {
+    const backup = await loadBackupSchemas(restore)(world, signal)
+    if (backup === null) return null
+    const { topic, records } = backup
     const isLoaded = restore.plan.value().topics.some(({ target }) => target === topic)
 
     // A dry run has not really loaded the registry's topic, so there is nothing to compare the schemas with.
     if (isLoaded && (await world.survey([])).contents.by === PROJECTED_SOURCE) return null
-    const { archives } = await openChosenChain(restore, world, signal)
-    const backupRecords = await readStoredRecords(listStoredPartitions(archives, [topic]), signal)
-    return { topic, records: joinSchemaRecords(backupRecords, listExportedRecords(metadata)) }
+    return { topic, records: await addSavedMemory(world, records, memory.valueOrNull(), signal) }
   }
   return replaySchemas({
     id: 'restore-schemas',

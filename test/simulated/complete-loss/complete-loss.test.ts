@@ -331,16 +331,13 @@ describe('the recovery from a complete loss', () => {
   it('names the applications that fail to start again, and starts the others', async () => {
     const applications = [
       { name: 'billing', topic: 'bills', neverReady: true as const },
-      { name: 'asleep', topic: 'x', replicas: 0 },
       { name: 'shop', topic: 'orders', replicas: 3 },
     ]
     const loss = await openLostCluster({ applications })
-    const named = ['billing', 'gone', 'asleep', 'shop'].map((name) => ({ name, health: [] }))
+    const named = ['billing', 'gone', 'shop'].map((name) => ({ name, health: [] }))
     const result = await executeRun(composeRebuild(loss, { applications: named }).deps)
     expect(result, result.why).toMatchObject({ exit: 'stopped', hint: expect.stringContaining('resume') })
-    expect(result.why).toMatch(
-      /INCOMPLETE: .*billing: 0 of 1 ready; asleep: the number of instances it had is not known; gone: the platform does not have it/,
-    )
+    expect(result.why).toMatch(/INCOMPLETE: .*billing: 0 of 1 ready; gone: the platform does not have it/)
     expect(result.rtoSeconds).not.toBeNull()
     const after = await loss.simulation.ports.platform.rebuild?.applications([], NO_ABORT)
     expect(after?.find(({ name }) => name === 'shop')).toMatchObject({ replicas: 3, savedReplicas: null })

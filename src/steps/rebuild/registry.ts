@@ -1,0 +1,70 @@
+// Puts together what a rebuild does for the Schema Registry. That depends on where the registry runs:
+// - On the platform, kdr saves its memory, stops it, starts it on the restored topic, and verifies it.
+// - If a person has stopped it, kdr leaves it stopped, and the ending says how to start it.
+// - Outside the platform, kdr saves its memory too, and the ending says whether to start or restart it.
+
+import { createReceipt } from '../../engine/step.ts'
+import { checkRegistryHealth } from '../../judgement/registry-health.ts'
+import { findDependencyProblem, listLeaderFirst, REGISTRY_STARTUP_MS } from '../../judgement/schema-registry.ts'
+import { isKnownTrue } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
+import type { WriteTest } from '../../model/write-test.ts'
+import { testWrites } from '../checks/write-test.ts'
+import { probeSchemaRegistry } from '../registry/probe.ts'
+import { reportRegistryState } from '../registry/report-state.ts'
+import { saveRegistryMemory } from '../registry/save-memory.ts'
+import type { RestoreContext } from '../restore/context.ts'
+import { checkSchemasOfRestore, loadBackupSchemas, restoreSchemas } from '../restore/schemas.ts'
+import {
+  type ApplicationHealthUrls,
+  type ApplicationsDecision,
+  restartsRegistry,
+  startApplications,
+} from './applications.ts'
+import { omitSwitchedOffInstances } from './switched-off.ts'
+
+export const planRegistryRebuild = (
+  restore: RestoreContext,
+  applications: ApplicationsDecision,
+  healthUrls: ApplicationHealthUrls,
+) => {
+  const isRestarted = () => restartsRegistry(applications)
+  const listSwitchedOff = () =>
+    applications
+      .value()
+      .applications.flatMap(({ name, role, count }) => (role === 'schema-registry' && count === null ? name : []))
+  const memory = saveRegistryMemory(loadBackupSchemas(restore), isRestarted)
+  // A registry that has just started may take no write for longer than after an ordinary election.
+  const retryFor = REGISTRY_STARTUP_MS
+
+  // This test is for a registry that has come back without kdr. Its failure does not keep the applications waiting.
+  const writeTest = createReceipt<WriteTest>()
+  const testOtherRegistry = testWrites({
+    id: 'test-registry-writes',
+    of: 'registry',
+    receipt: writeTest,
+    retryFor,
+    select: (now) => {
+      const { survivors, unread } = memory.value()
+      const answering = listLeaderFirst(now).filter(({ reads }) => isKnownTrue(reads))
+      const isFresh = !isRestarted() && survivors.length + unread.length === 0 && findDependencyProblem(now) === null
+      return isFresh && answering.length > 0 ? answering : { nothing: 'no Schema Registry has started without kdr' }
+    },
+  })
+
+  return {
+    memory,
+    start: [
+      ...restoreSchemas(restore, memory),
+      startApplications('schema-registry', applications, healthUrls),
+      probeSchemaRegistry(null, {
+        skipReason: () => (isRestarted() ? null : 'kdr has started no Schema Registry'),
+        retryFor,
+      }),
+      testOtherRegistry,
+      checkSchemasOfRestore(restore, isRestarted),
+      reportRegistryState({ memory, isRestarted, listSwitchedOff, writeTest }),
+    ],
+    checkHealth: (now: Survey) => (isRestarted() ? checkRegistryHealth(omitSwitchedOffInstances(now), []) : []),
+  }
+}

@@ -9,7 +9,7 @@ import type { LinkSettings } from '../../../src/adapters/kafka/connection/link.t
 import { errorMessage } from '../../../src/errors.ts'
 import { type ApiRoute, buildApiRoutes } from './api.ts'
 import { RegistryElection } from './election.ts'
-import { LabRegistry } from './registry.ts'
+import { LabRegistry, RestError } from './registry.ts'
 import { createRegistryServer, type RegistryLeadership } from './server.ts'
 import { type LabRegistrySettings, parseLabRegistrySettings, type RegistryIdentity } from './settings.ts'
 import { SchemaStore } from './store.ts'
@@ -56,6 +56,7 @@ const createLeadership = (
   settings: LabRegistrySettings,
   topic: SchemasTopicClient,
   leader: () => RegistryIdentity | null,
+  electedAt: () => number,
   signal: AbortSignal,
 ): RegistryLeadership => {
   let last: Promise<unknown> = Promise.resolve()
@@ -65,6 +66,7 @@ const createLeadership = (
     leader,
     isMe,
     serializeWrite: (work) => {
+      if (performance.now() - electedAt() < settings.leaderDelay) throw new RestError(50003, 'No master yet.')
       const result = last.then(async () => {
         await topic.sync(settings.timeout, signal)
         return work()
@@ -80,11 +82,13 @@ const startRegistry = async (settings: LabRegistrySettings, stop: AbortControlle
   const cluster = new ClusterClient(settings.bootstrap, LINK_SETTINGS)
   const store = new SchemaStore(settings.flavour)
   let leader: RegistryIdentity | null = null
+  let electedAt = 0
   const topic = new SchemasTopicClient({ cluster, settings, log, apply: (entry) => store.apply(entry) })
   const onLeader = (next: RegistryIdentity | null) => {
     if (next?.host !== leader?.host || next?.port !== leader?.port)
       log(`INFO Leader is ${next === null ? 'unknown' : `${next.host}:${next.port}`}`)
     leader = next
+    electedAt = performance.now()
     topic.markStale()
   }
   const election = new RegistryElection({ cluster, link: LINK_SETTINGS, settings, onLeader, log })
@@ -114,7 +118,13 @@ const startRegistry = async (settings: LabRegistrySettings, stop: AbortControlle
       ...faultRoutes,
       { method: 'GET', path: '/v1/metadata/id', handle: describeScope },
     ],
-    createLeadership(settings, topic, () => leader, signal),
+    createLeadership(
+      settings,
+      topic,
+      () => leader,
+      () => electedAt,
+      signal,
+    ),
     log,
   )
   process.once('SIGTERM', () => {

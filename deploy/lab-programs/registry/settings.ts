@@ -26,7 +26,11 @@ export interface LabRegistrySettings {
   readonly timeout: Millis
   /** For each part of the start: the topic, its end, the group. */
   readonly initTimeout: Millis
+  /** How long a new leader takes no write. The setting has Karapace's name; there its default is 5 s, and here 0. */
+  readonly leaderDelay: Millis
 }
+
+const LEADER_DELAY_KEY = 'waiting_time_before_acting_as_master_ms'
 
 const invalidSettingsError = (why: string): KdrError => new KdrError(why, { code: 'registry-settings', exit: 'usage' })
 
@@ -69,5 +73,6 @@ export const parseLabRegistrySettings = (text: string): LabRegistrySettings => {
     group: properties.get('schema.registry.group.id') ?? 'schema-registry',
     timeout: readPositiveInt('kafkastore.timeout.ms', 5000),
     initTimeout: readPositiveInt('kafkastore.init.timeout.ms', 60_000),
+    leaderDelay: properties.has(LEADER_DELAY_KEY) ? readPositiveInt(LEADER_DELAY_KEY, 0) : 0,
   }
 }

@@ -29,6 +29,7 @@ import {
   doesBrokerAnswer,
   type RuleResult,
   ruleExcluded,
+  ruleInDoubt,
   ruleMatches,
   ruleUnknown,
 } from './diagnosis/rules.ts'
@@ -517,6 +518,11 @@ const listInstancesDown = (survey: Survey, view: RegistryView): readonly string[
 export const OTHER_REGISTRY_ADVICE =
   'this is not the Schema Registry of Confluent: once Kafka is healthy, restart it like your applications'
 
+/** Kafka waits for a member that does not join again until the rebalance times out, by default after 5 min. */
+const REBALANCE_ADVICE =
+  'writes fail until the rebalance ends, which can take 5 min after two instances have advertised the same URL. ' +
+  'Check that each instance has its own URL, restart none, and try again then'
+
 /**
  * Diagnoses whether reads or writes fail. HTTP 200 proves neither a leader nor working writes, so kdr also asks the
  * group that elects the leader.
@@ -563,6 +569,10 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
 
   const unreadable = view.instances.filter(({ reads }) => !reads.known).map(({ url }) => url)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} answers`)
+  if (!problem.known && view.isRebalancing)
+    return failedWrite
+      ? { ...ruleMatches(verdict, `${failedWrite}; ${problem.why}`, by), advice: REBALANCE_ADVICE }
+      : ruleInDoubt(`whether the schema registry has a leader: ${problem.why}`, REBALANCE_ADVICE)
   if (!problem.known) return ruleUnknown(`whether the schema registry has a leader: ${problem.why}`)
 
   const importing = view.instances.filter(({ mode }) => isKnownAs(mode, 'IMPORT')).map(({ url }) => url)

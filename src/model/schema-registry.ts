@@ -209,6 +209,8 @@ export interface RegistryView {
   readonly identities: Known<readonly RegistryIdentity[]>
   /** From DescribeGroups; null: the group has no leader, so reads work and writes fail. */
   readonly leader: Known<RegistryLeader | null>
+  /** Set if `identities` and `leader` are unknown because the group is rebalancing. */
+  readonly isRebalancing?: true
   /** The contents of the schemas topic. They are read only on request. */
   readonly stored: Known<SchemasTopicContents>
   /** Set if kdr was asked to compare the schemas, but could not read those of the topic or of an instance. */

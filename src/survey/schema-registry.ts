@@ -181,6 +181,8 @@ const parseIdentity = ({
 
 const parseProtocolJson = (bytes: Buffer) => (bytes.length === 0 ? null : parseJsonObject(bytes)) ?? {}
 
+const isGroupRebalancing = ({ state }: GroupDescription): boolean => !['Stable', 'Empty', 'Dead'].includes(state)
+
 /**
  * Parses the registry's group (SchemaRegistryProtocol). A member's metadata is its identity, and the assignment names
  * the leader. Error 1 means that two instances advertise the same URL.
@@ -320,9 +322,12 @@ const readRegistryOnce = async (
 ): Promise<RegistryReading> => {
   const { topic, group } = context.settings
   const pendingInstances = Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
-  const pendingGroup = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
-    parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
-  )
+  let isRebalancing = false
+  const pendingGroup = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) => {
+    const description = await context.ports.kafka.describeGroup(group, signal)
+    isRebalancing = isGroupRebalancing(description)
+    return parseRegistryGroup(description)
+  })
   const [instances, stored, groupState] = await Promise.all([
     pendingInstances,
     readSchemasTopicContents(context, pendingInstances),
@@ -342,6 +347,7 @@ const readRegistryOnce = async (
       identities: mapKnown(groupState, ({ identities }) => identities),
       leader: mapKnown(groupState, () => leader),
       stored,
+      ...(isRebalancing ? { isRebalancing: true as const } : {}),
       ...(context.schemasTimeout !== null && !isCompared && { isUncompared: true as const }),
     },
     unmatched: endpoints.filter(isUnmatched).map(({ url }) => url),

@@ -15,6 +15,7 @@ import { KdrError } from '../../errors.ts'
 import {
   diagnoseRegistry,
   findLeaderObstacle,
+  getRegistryView,
   listLeaderFirst,
   type RegistryRestartNeed,
 } from '../../judgement/schema-registry.ts'
@@ -40,8 +41,8 @@ export const testWritesFirst = (receipt: Receipt<WriteTest>): Step =>
       const { holds, because } = diagnoseRegistry(now)
       if ('blocked' in found || holds === true) return { nothing: 'kdr tests writes after the repair' }
       if ('unknown' in found) return found
-      // Only a write shows whether the other instances reach a leader that kdr cannot reach.
-      return holds === null && findLeaderObstacle(now) === null
+      // Only a write shows whether the other instances reach a leader that kdr cannot reach, or that a rebalance hides.
+      return holds === null && findLeaderObstacle(now) === null && !getRegistryView(now)?.isRebalancing
         ? { unknown: advise`kdr cannot tell whether the registry fails: ${because}`, hint: adviseDoctor() }
         : listLeaderFirst(now)
     },

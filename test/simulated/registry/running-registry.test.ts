@@ -349,3 +349,33 @@ it('begins the diagnosis of a complete loss with the export while an instance se
   expect(spellCommands(diagnoseCluster(lost).because)).not.toContain('export')
   expect(spellCommands(diagnoseCluster({ ...lost, registry }).because)).toMatch(/^first run kdr schemas export/)
 })
+
+describe('a group that keeps rebalancing', () => {
+  it('is found by a write, and kdr waits for its end without a restart', async () => {
+    const simulation = await openWithSchemas()
+    const { registries, time } = simulation.state
+    registries.rebalancing = true
+    time.after(seconds(280), () => {
+      registries.rebalancing = false
+    })
+    const { deps, events } = composeRun(simulation, { scenario: registryRunbook })
+    const { registry } = deps.write
+    const configure: typeof registry.configure = (...given) =>
+      registries.rebalancing
+        ? Promise.reject(simRegistryError(50004, 'Leader not known.'))
+        : registry.configure(...given)
+    const result = await executeRun({ ...deps, write: { ...deps.write, registry: { ...registry, configure } } })
+    expect(result.exit, result.why).toBe('ok')
+    expect(JSON.stringify(events)).toMatch(/takes no write: Leader not known.*the group is rebalancing/)
+    expect(listStops(simulation)).toEqual([])
+  })
+
+  it('says how long that may take, if the registry still takes writes', async () => {
+    const simulation = await openWithSchemas()
+    simulation.state.registries.rebalancing = true
+    expect(await executeRun(compose(simulation, []))).toMatchObject({
+      exit: 'unknown',
+      hint: expect.stringContaining('can take 5 min'),
+    })
+  })
+})

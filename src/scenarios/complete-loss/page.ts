@@ -49,6 +49,10 @@ export const writeCompleteLossPage = (site: PageSite): PageTexts<typeof COMPLETE
       why: 'A client that reaches the empty cluster creates topics and commits offsets that the restore must not overwrite.',
       actions: [
         {
+          text: 'If a Schema Registry still runs, export its schemas. Its memory may have the last copy of the newest ones.',
+          commands: [kdrLine('schemas', 'export', 'FILE')],
+        },
+        {
           text:
             'Stop every producer and consumer, the Schema Registry and Kafka Connect, wherever they run. ' +
             'Note how many instances each has, and pause the tools that would start them again.',

@@ -41,8 +41,21 @@ const listProperties = ([admin, apps, controller]: readonly string[], voters: re
 
 export type LosableNode = Awaited<ReturnType<typeof startLosableNode>>
 
+interface Neighbours {
+  /** A folder with more classes for the brokers. */
+  readonly classes?: string
+  /** If set, a Schema Registry runs on the platform, with these further properties. It survives `lose`. */
+  readonly registry?: readonly string[]
+}
+
+const REGISTRY_PROGRAM = join(import.meta.dirname, '..', '..', '..', 'dist', 'lab', 'registry', 'main.js')
+
 /** `settings`: more lines of server.properties. The nodes end with the test. */
-export const startLosableNode = async (settings: readonly string[], count = 1) => {
+export const startLosableNode = async (
+  settings: readonly string[],
+  count = 1,
+  { classes, registry }: Neighbours = {},
+) => {
   const { java, options } = await prepareJava()
   const jvmOptions = ['-Dorg.apache.logging.log4j.level=INFO', ...options]
   const sandbox = createSandbox()
@@ -52,14 +65,18 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     writeFileSync(join(folder, file), text)
     return join(folder, file)
   }
-  const ports = await findFreePorts(3 * count)
+  const ports = await findFreePorts(3 * count + 1)
   const listeners = Array.from({ length: count }, (_, at) =>
     ports.slice(3 * at, 3 * at + 3).map((port) => `127.0.0.1:${port}`),
   )
   const voters = listeners.map(([, , controller], at) => `${at + 1}@${controller}`)
   const [address = '', appAddress = ''] = listeners[0] ?? []
   const [id, clusterId] = [`losable-${ports[0]}`, generateClusterId()]
-  const jvm = [java, `-Dkdr.lab=${id}`, ...jvmOptions]
+  const jvm = [
+    java,
+    `-Dkdr.lab=${id}`,
+    ...jvmOptions.map((each, at) => (classes && jvmOptions[at - 1] === '-cp' ? `${each}:${classes}` : each)),
+  ]
   const nodes = listeners.map((addresses, at) => {
     const name = `kafka${at + 1}`
     const [home, data] = [join(folder, name), join(folder, name, 'data')]
@@ -77,10 +94,31 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     }
     return { ...node, argv: [...jvm, 'kafka.Kafka', file], format }
   })
+  const registryAddress = `127.0.0.1:${ports.at(-1)}`
+  const describeRegistry = (properties: readonly string[]) => {
+    const name = 'schema-registry1'
+    mkdirSync(join(folder, name))
+    const own = [
+      `listeners=http://${registryAddress}`,
+      'host.name=127.0.0.1',
+      `kafkastore.bootstrap.servers=${address}`,
+    ]
+    const file = write(`${name}/node.properties`, [...own, ...properties].join('\n'))
+    const argv = [process.execPath, REGISTRY_PROGRAM, `-Dkdr.lab=${id}`, 'schema-registry', file]
+    const [home, roles] = [join(folder, name), ['schema-registry']]
+    return { name, roles, file, home, dataDirs: [], listeners: [registryAddress], argv, format: null }
+  }
+  const services = registry === undefined ? [] : [describeRegistry(registry)]
   const lab = { schema: 'kdr/process/1', cluster: 'prod', id, kafka: KAFKA_RELEASES['4'].version, mode: 'kraft', ports }
   const state = write(
     'lab.json',
-    JSON.stringify({ ...lab, tools: nodes[0]?.home, settingUp: null, disks: 'folders', nodes }),
+    JSON.stringify({
+      ...lab,
+      tools: nodes[0]?.home,
+      settingUp: null,
+      disks: 'folders',
+      nodes: [...nodes, ...services],
+    }),
   )
   const prod = { platform: { process: { state } }, stability: { interval: '1s' }, thresholds: { roundTripP99: '30s' } }
   const config = write('kdr.yaml', JSON.stringify({ clusters: { prod }, backup: { store: join(folder, 'store') } }))
@@ -92,6 +130,7 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     async () => (await clients.kafka.metadata(newDeadline())).brokers.length === count,
     600_000,
   )
+  for (const { name } of services) await clients.platform.start({ name, uid: null }, newDeadline(300_000))
   const kdr: KdrSandbox['kdr'] = async (args, how) => {
     const result = await sandbox.kdr([...args, '--config', config, '--cluster', 'prod', '--timeout', '60s'], how)
     keepOutput(`kdr ${args.join(' ')}: exit ${result.code}\n${result.err}${result.out}`)
@@ -101,7 +140,9 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
     folder,
     java,
     jvmOptions,
+    address,
     appAddress,
+    registryAddress,
     /** The path of kdr's configuration, which is JSON. */
     config,
     clients,
@@ -141,9 +182,10 @@ export const startLosableNode = async (settings: readonly string[], count = 1) =
       const kill = (name: string) =>
         clients.platform.stop({ name, uid: uids[name] ?? null }, { grace: 0, skipMinGrace: true }, newDeadline())
       await Promise.all(nodes.map(({ name }) => kill(name)))
-      await waitUntil('the nodes are gone', async () =>
-        Object.values(await clients.uids()).every((uid) => uid === null),
-      )
+      await waitUntil('the nodes are gone', async () => {
+        const left = await clients.uids()
+        return nodes.every(({ name }) => left[name] === null)
+      })
       for (const data of nodes.flatMap(({ dataDirs }) => dataDirs))
         for (const entry of readdirSync(data)) rmSync(join(data, entry), { recursive: true })
     },

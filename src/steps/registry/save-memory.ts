@@ -49,12 +49,12 @@ const NO_MEMORY: RegistryMemory = { survivors: [], unread: [], newer: [], export
 export const describeNewerSchemas = (names: readonly string[]): string =>
   `${plural(names.length, 'schema')} (${joinTruncated(names, 3)})`
 
-/** Returns what an earlier run of this incident has saved. That run may have stopped the registry since. */
+/** Returns what the last run of this incident has found. It may since have stopped the registry, or filled its topic. */
 const findEarlierMemory = ({ incident }: ReadWorld): RegistryMemory | undefined =>
   incident
     .listBaselines([SAVE_MEMORY_STEP_ID])
     .map(({ baseline }) => baseline)
-    .findLast((each): each is RegistryMemory => isPlainObject(each) && typeof each['exportPath'] === 'string')
+    .findLast((each): each is RegistryMemory => isPlainObject(each) && 'survivors' in each && 'exportPath' in each)
 
 /** Whether the registry's topic is gone, cannot be read with the rest of the cluster, or lacks schemas in memory. */
 const mayHaveLostTopic = (now: Survey, view: RegistryView): boolean =>
@@ -78,8 +78,7 @@ const resolveMemory = async (
   loadBackup: SavedSchemasLoader,
   stopsRegistry: boolean,
 ): Promise<StepResolution<RegistryMemory>> => {
-  const earlier = findEarlierMemory(world)
-  const inherited = earlier ? { ...NO_MEMORY, newer: earlier.newer, exportPath: earlier.exportPath } : NO_MEMORY
+  const inherited = { ...(findEarlierMemory(world) ?? NO_MEMORY), unread: [] }
   const first = getRegistryView(await world.survey(['members', 'registry'], ({ registry }) => [registry]))
   if (first === null || first.standalone || !first.instances.some(mayInstanceRun)) return { target: inherited }
   const backup = await loadBackup(world, world.clock.deadline(hours(1)))

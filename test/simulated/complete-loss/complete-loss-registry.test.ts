@@ -94,6 +94,25 @@ describe('a registry that has outlived the cluster', () => {
     expect(await listStoredSchemas(loss.simulation)).toEqual(ALL_SCHEMAS)
   })
 
+  it.each([
+    ['platform', 'resume'],
+    ['outside', 'resume'],
+    ['platform', 'new run'],
+    ['outside', 'new run'],
+  ] as const)('has them once if kdr is killed after it has appended them (%s, %s)', async (where, how) => {
+    const loss = await loseClusterOnly(where)
+    const events: ReturnType<typeof compose>['deps']['events'] = (event) => {
+      if (event.type === 'step.acted' && event.step === 'restore-schemas') loss.simulation.kill()
+    }
+    await expect(executeRun({ ...compose(loss).deps, events })).rejects.toThrow()
+    const again = { ...loss, simulation: loss.simulation.reboot() }
+    const [run = null] = again.simulation.store.list()
+    const result = await executeRun(compose(again, { takeOver: run }).deps, (how === 'resume' && run) || undefined)
+    expect(result.exit, result.why).toBe('ok')
+    expect(await listStoredSchemas(again.simulation)).toEqual(ALL_SCHEMAS)
+    expect(listToDo(result).some((text) => text.startsWith('restart the Schema Registry'))).toBe(where === 'outside')
+  })
+
   it('is not stopped while it answers and its schemas cannot be read', async () => {
     const loss = await loseClusterOnly('platform')
     const { deps } = compose(loss)

@@ -481,6 +481,9 @@ export class RunContext {
       ...this.answers.watch(pick(deps.ports, ['platform', 'kafka', 'backup', 'coordination', 'registry']), 'read'),
       stallTimeout: deps.stallTimeout ?? DEFAULT_STALL_TIMEOUT_MS,
       change: deps.write,
+      schemaIdStores: deps.schemaIdStores,
+      journalSchemaIds: ({ highestId, contexts }) =>
+        journal.record({ type: 'schema-ids.reserved', highestId, contexts }),
       interruptSignal: deps.interrupt.signal,
     }
   }

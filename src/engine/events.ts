@@ -269,6 +269,8 @@ type DurableEntry<Word> =
   | { readonly type: 'loss.found'; readonly loss: LossFinding }
   /** The logs on the disks, read outside a decision. The loss of the incident is measured against them too. */
   | { readonly type: 'baseline.kept'; readonly target: unknown }
+  /** Written before the run raises a registry's id counter to this id, or restores schemas with ids up to it. */
+  | { readonly type: 'schema-ids.reserved'; readonly highestId: number; readonly contexts: readonly string[] }
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   /** `routine`: every run of its kind has this note. */
   | { readonly type: 'note'; readonly text: string; readonly kind?: 'patience' | 'no-survey'; readonly routine?: true }

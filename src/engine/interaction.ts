@@ -9,7 +9,7 @@ import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { FollowUp, RunVerdict, SignalName } from '../model/verdict.ts'
 import type { JournalSource, RunLock, RunSharing, RunStore } from '../ports/run-store.ts'
 import type { Notifier, OwnStepExecutor } from '../ports/services.ts'
-import type { IncidentLog, ReadPorts, WritePorts } from '../ports/world.ts'
+import type { IncidentLog, ReadPorts, SchemaIdStores, WritePorts } from '../ports/world.ts'
 import type { SurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { AskedGate, EventSink, GateRequirements, RunActor, RunMode, RunOutcome } from './events.ts'
@@ -177,6 +177,7 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
    * reports such a take-over, and the caller must then abort `interrupt` too.
    */
   readonly sharing?: RunSharing
+  readonly schemaIdStores?: SchemaIdStores
   /** Calls people while the run goes on; omitted if no escalation is configured. */
   readonly notifier?: Notifier | null
   /** Runs the commands and requests of the team's own steps. It is required if `ownSteps` has any. */

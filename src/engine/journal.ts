@@ -186,6 +186,7 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'failure.answered': { ...STEP_FIELDS, choice: isString, by: isString },
   'loss.found': { loss: isLossFinding },
   'baseline.kept': { target: isPlainObject },
+  'schema-ids.reserved': { highestId: isNumber, contexts: arrayOf(isString) },
   'evidence.kept': { file: isString, sha256: isString },
   note: { text: isString },
   'cluster.sampled': {

@@ -139,5 +139,5 @@ export const toOnlyStore = (opened: BackupStore | null): BackupStores => {
       loadEncrypter: async () => null,
     }
   }
-  return { isNamed: false, choose, at: choose }
+  return { isNamed: false, choose, at: choose, findConfigured: () => opened && choose() }
 }

@@ -44,6 +44,8 @@ export interface BackupStores {
   choose(backup?: string): StoreAccess
   /** Returns the store that the options of a run name. */
   at(where: string): StoreAccess
+  /** Returns the configured store of a cluster, whatever the flags name. A lab has none beside real clusters. */
+  findConfigured(cluster: Pick<World, 'name' | 'kind'>): StoreAccess | null
 }
 
 /** Who approves the changes of a real run, and whatever else replaces the usual dependencies of the engine. */

@@ -14,6 +14,7 @@ import { listAccessWarnings, requireRecoveryPermissions } from './permissions.ts
 import type { OperationPorts, RunOperator, RunSession } from './ports.ts'
 import type { RunPlan, RunRequest } from './requests.ts'
 import { createBaselineCapture } from './saved-survey.ts'
+import { chooseSchemaIdStores, type StoresOfRun } from './schema-id-stores.ts'
 import { findWaitingRestore } from './waiting-restore.ts'
 import type { World } from './world.ts'
 
@@ -50,6 +51,7 @@ export interface PreparedRun<Options> {
   readonly need: PermissionScope | null
   /** The cluster whose store and contacts apply, if that is not `world`. */
   readonly home?: World | undefined
+  readonly stores?: StoresOfRun
   /** Set if no survey is saved before the first step. */
   readonly skipsBaseline?: true
   readonly assumesFailure?: boolean | undefined
@@ -178,6 +180,7 @@ const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Opti
     timeout: world.timeout,
     stallTimeout: world.settings.stallTimeout,
     ...(need !== null && (await checkAndLookBack(ports, run, need, operator))),
+    ...(operator.mode !== 'drill' && { schemaIdStores: chooseSchemaIdStores(ports.stores, world, run.stores) }),
     ...operator,
     ...run.overrides,
   }

@@ -8,9 +8,11 @@ import type { ZooKeeperFile } from '../model/formats/zookeeper-data.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Known } from '../model/known.ts'
 import type { LossFinding } from '../model/loss.ts'
+import type { GivenSchemaIds } from '../model/schemas/given-ids.ts'
 import type { Diagnosis, Survey, SurveyAspect } from '../model/survey.ts'
 import type { Opening } from '../model/verdict.ts'
 import type { Millis } from '../units.ts'
+import type { BackupStore } from './backup-store.ts'
 import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
@@ -135,6 +137,13 @@ export interface ReadWorld
   readonly reportProgress: (update: ProgressUpdate) => void
 }
 
+/** The backup stores that keep the notes of reserved schema ids. */
+export interface SchemaIdStores {
+  /** Each returns a store or null. It throws if the store is configured wrongly. */
+  readonly choices: readonly (() => { use<T>(work: (store: BackupStore) => Promise<T>): Promise<T> } | null)[]
+  readonly timeout: Millis
+}
+
 /** What a step's `act` gets in addition. `change` has the ports that change the cluster. */
 export interface WriteWorld extends ReadWorld {
   /**
@@ -146,6 +155,10 @@ export interface WriteWorld extends ReadWorld {
   readonly run: string
   readonly kafka: KafkaReader
   readonly change: WritePorts
+  /** Omitted in a drill. */
+  readonly schemaIdStores?: SchemaIdStores | undefined
+  /** Journals the schema ids that the run is about to reserve. */
+  readonly journalSchemaIds: (ids: GivenSchemaIds) => void
   /**
    * For a single call of `change` that waits and then changes more. Throws if the lock is lost, or if it had expired, so
    * that the guards must run again. Only an `act` has it.

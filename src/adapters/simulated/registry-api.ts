@@ -136,12 +136,12 @@ class SimRegistryWrite {
   setMode(subject: string | null, mode: string): void {
     // A mode applies to all subjects (null), to one subject, or to one context.
     const isAffected = (each: SchemaVersion) => [null, each.subject, getSubjectContext(each.subject)].includes(subject)
-    if (
-      mode === 'IMPORT' &&
-      this.#getMode(subject ?? GLOBAL_SUBJECT) !== 'IMPORT' &&
-      this.schemas.versions.some(isAffected)
-    )
+    const entersImport = mode === 'IMPORT' && this.#getMode(subject ?? GLOBAL_SUBJECT) !== 'IMPORT'
+    const affected = entersImport ? this.schemas.versions.filter(isAffected) : []
+    if (excludeDeleted(affected).length > 0)
       throw simRegistryError(42205, 'Cannot import since found existing subjects')
+    // Soft-deleted versions do not prevent an import: the registry removes them.
+    if (affected.length > 0) this.#write(encodeSubjectRecord('CLEAR_SUBJECT', subject, { subject }))
     this.#write(encodeSubjectRecord('MODE', subject, { mode }))
   }
 

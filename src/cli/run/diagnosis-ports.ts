@@ -5,7 +5,7 @@ import { resolveConfiguredStore } from '../../config/backup.ts'
 import type { DiagnosisPorts } from '../../operations/ports.ts'
 import type { Invocation } from '../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
-import { loadCommandConfig, withClusterName } from '../wiring/cluster-names.ts'
+import { isPracticeLab, loadCommandConfig, withClusterName } from '../wiring/cluster-names.ts'
 import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
 import { openLocalState } from '../wiring/world.ts'
 import { openRunHistory, type RunHistoryWatch } from './team-history.ts'
@@ -16,6 +16,17 @@ export const openDiagnosisPorts = (invocation: Invocation, runs?: RunHistoryWatc
     isNamed: invocation.options.store !== undefined,
     choose: (backup) => toStoreAccess(chooseBackupStore(invocation, backup)),
     at: (where) => toStoreAccess(chooseStoreByLocation(invocation, where)),
+    findConfigured: (cluster) => {
+      const config = loadCommandConfig(invocation)
+      const where = isPracticeLab(invocation, cluster)
+        ? null
+        : resolveConfiguredStore(config, cluster.name, process.cwd())
+      if (where === null) return null
+      const { store: _, storeAsOf: __, ...options } = invocation.options
+      const unnamed = { ...invocation, options }
+      const isListed = cluster.name in (config.settings.clusters ?? {})
+      return toStoreAccess(chooseBackupStore(isListed ? withClusterName(unnamed, cluster.name) : unnamed))
+    },
   },
   isStoreShared: (cluster, where) => {
     const config = loadCommandConfig(invocation)

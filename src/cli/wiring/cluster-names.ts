@@ -308,3 +308,7 @@ export const withClusterOfRun = <Options extends CommonOptions>(
     globals: { ...globals, ...omitUndefined({ config, cluster: clusterName }) },
   }
 }
+
+/** Whether the cluster is a lab beside configured clusters. A run on it must leave nothing in their store. */
+export const isPracticeLab = (invocation: Invocation, { kind }: Pick<ChosenCluster, 'kind'>): boolean =>
+  kind === 'lab' && Object.keys(loadCommandConfig(invocation).settings.clusters ?? {}).length > 0

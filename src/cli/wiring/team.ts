@@ -17,7 +17,7 @@ import { resolveStateDir } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
 import type { ChosenCluster } from '../../operations/world.ts'
 import type { Invocation } from '../invocation.ts'
-import { buildConfigRequest, findConfiguredClusterName, loadCommandConfig } from './cluster-names.ts'
+import { buildConfigRequest, findConfiguredClusterName, isPracticeLab, loadCommandConfig } from './cluster-names.ts'
 import { openTeamFiles, startTeamWorker } from './team-worker.ts'
 
 /** One backup store for shared runs: its location, its local cache, and the function that starts its worker. */
@@ -97,7 +97,7 @@ export const openTeamOfCluster = (
   { name, kind }: Pick<ChosenCluster, 'name' | 'kind'>,
   earlier: string | null = null,
 ): Team | null => {
-  const isPractice = kind === 'lab' && Object.keys(loadCommandConfig(invocation).settings.clusters ?? {}).length > 0
+  const isPractice = isPracticeLab(invocation, { kind })
   return openTeam(
     invocation,
     name,

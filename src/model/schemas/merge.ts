@@ -22,6 +22,14 @@ import {
   toVersionKey,
 } from '../schema-registry.ts'
 import {
+  computeJumpTarget,
+  type EarlierSchemaIds,
+  type GivenSchemaIds,
+  NO_EARLIER_IDS,
+  RESERVED_IDS,
+  uniteSchemaIds,
+} from './given-ids.ts'
+import {
   canonicalizeJson,
   digestSchema,
   encodeSchemaRecord,
@@ -31,12 +39,6 @@ import {
   type SchemaRecord,
   SchemasTopicState,
 } from './records.ts'
-
-/**
- * How many ids kdr skips after a loss. Producers, and records that kdr has not sampled, may use ids that it has not
- * seen.
- */
-export const RESERVED_IDS = 1000
 
 /** One id with two meanings. */
 export interface SchemaClash {
@@ -65,25 +67,28 @@ const listContexts = (versions: readonly SchemaVersion[]): readonly string[] =>
 const findPlaceholderId = (versions: readonly SchemaVersion[], context: string): number =>
   findHighestId(versions.filter(isIdPlaceholder), context)
 
-/** The registry's topic, and the highest id that the registry is known to have given out. */
-export interface SchemaIdsInUse {
-  readonly topic: string
-  readonly highestId: number
-}
+/**
+ * The registry's topic, and the highest id that the registry is known to have given out. `contexts` are those that the
+ * topic may have lost. The journals of an older kdr lack them.
+ */
+export type SchemaIdsInUse =
+  | { readonly topic: string; readonly highestId: number }
+  | ({ readonly topic: string } & GivenSchemaIds)
 
 /**
- * Plans the placeholders that raise the id counter of every context far above `highestId`. They get no tombstone,
- * because compaction would then take the counter back. Planning again on the result adds nothing.
+ * Plans the placeholders that raise the id counter of every context far above the ids in use, and above those of
+ * earlier runs. They get no tombstone, because compaction would then take the counter back. Planning again on the
+ * result adds nothing.
  */
-export const planIdSkip = (liveRecords: readonly SchemaRecord[], highestId: number) => {
+export const planIdSkip = (liveRecords: readonly SchemaRecord[], highestId: number, earlier = NO_EARLIER_IDS) => {
   const state = new SchemasTopicState(liveRecords)
   const { versions } = state.toSchemaSet()
   const existingId = findPlaceholderId(versions, '')
   if (existingId >= highestId + RESERVED_IDS) return { records: [], nextId: existingId + 1 }
 
-  const id = Math.max(highestId, state.findHighestId()) + RESERVED_IDS
+  const id = computeJumpTarget(Math.max(highestId, state.findHighestId()), earlier)
   // The default context comes last, so that its placeholder proves the others.
-  const contexts = listContexts(versions).toReversed()
+  const contexts = [...uniteSchemaIds([state.toGivenIds(), earlier]).contexts, '']
   return { records: contexts.map((context) => encodeSchemaRecord(buildIdPlaceholder(context, id))), nextId: id + 1 }
 }
 
@@ -219,15 +224,21 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
   return { newcomers, clashes, lacking, obsolete }
 }
 
-/**
- * Plans the merge, as the top of this file describes. `highestLost` is the highest id that records use without a
- * schema. With `savedWins`, a clashing id gets its saved meaning back. Otherwise such versions, and those that refer to
- * them, are `withheld`. `isCurrent` says that no schema was registered after the saved ones.
- */
+interface MergeOptions {
+  /** The highest id that records use without a schema. */
+  readonly highestLost?: number
+  /** Gives a clashing id its saved meaning back. Otherwise such versions and their referrers are `withheld`. */
+  readonly savedWins?: boolean
+  /** No schema was registered after the saved ones. */
+  readonly isCurrent?: boolean
+  readonly earlier?: EarlierSchemaIds
+}
+
+/** Plans the merge, as the top of this file describes. */
 export const planSchemaMerge = (
   liveRecords: readonly SchemaRecord[],
   savedRecords: readonly SchemaRecord[],
-  { highestLost = 0, savedWins = false, isCurrent = false } = {},
+  { highestLost = 0, savedWins = false, isCurrent = false, earlier = NO_EARLIER_IDS }: MergeOptions = {},
 ) => {
   const [liveState, savedState] = [new SchemasTopicState(liveRecords), new SchemasTopicState(savedRecords)]
   const live = liveState.toSchemaSet().versions
@@ -238,7 +249,10 @@ export const planSchemaMerge = (
   const withheld = new Set(addReferrers(contested, lacking))
   const restored = lacking.filter((each) => !withheld.has(each))
 
-  const firstFreeId = Math.max(highestLost, liveState.findHighestId(), savedState.findHighestId()) + RESERVED_IDS
+  const firstFreeId = computeJumpTarget(
+    Math.max(highestLost, liveState.findHighestId(), savedState.findHighestId()),
+    earlier,
+  )
   const losingIds = savedWins ? unique(clashes.map((clash) => toIdKey(clash.live))) : []
   const [newIds, placeholderId] = [
     new Map(losingIds.map((id, index) => [id, firstFreeId + index])),
@@ -252,19 +266,24 @@ export const planSchemaMerge = (
   const [keptSaved, all] = [saved.filter((each) => !withheld.has(each)), [...live, ...saved]]
   const moves = relocateVersions(byFate.get('moves') ?? [], keptSaved, all, newIds)
 
-  const contexts = listContexts(all)
+  const contexts = unique([
+    '',
+    ...[liveState.toGivenIds(), savedState.toGivenIds(), earlier].flatMap((each) => each.contexts),
+  ])
   // The registry would reuse an id that is higher than that of every remaining schema.
-  const hasLostId = contexts.some(
+  const hasLostId = listContexts(all).some(
     (context) =>
       Math.max(highestLost, findHighestId(savedState.toSchemaSet().versions, context)) >
       findHighestId([...live, ...restored], context),
   )
-  const isSkipped = contexts.every(
-    (context) => findPlaceholderId(live, context) > Math.max(highestLost, savedState.findHighestId(context)),
-  )
+  const isSkipped =
+    liveState.findHighestId() >= earlier.highestId &&
+    contexts.every(
+      (context) => findPlaceholderId(live, context) > Math.max(highestLost, savedState.findHighestId(context)),
+    )
   const reservesIds = hasLostId || losingIds.length > 0 || (restored.length > 0 && !isSkipped)
   // Compaction forgets a placeholder with a tombstone, so it gets one only if no later id can be in use.
-  const mustKeepPlaceholder = hasLostId || !isCurrent
+  const mustKeepPlaceholder = hasLostId || !isCurrent || earlier.highestId > savedState.findHighestId()
   const placeholders = reservesIds ? contexts.map((context) => buildIdPlaceholder(context, placeholderId)) : []
 
   // A tombstone does not clear Confluent's map from text to id (InMemoryCache.hashToGuid): only a later record does.

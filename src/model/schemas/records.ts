@@ -18,6 +18,7 @@ import {
   toIdKey,
   toVersionKey,
 } from '../schema-registry.ts'
+import { type GivenSchemaIds, toGivenIds } from './given-ids.ts'
 
 export type SchemaRecord = Readonly<Record<'key' | 'value', Buffer | null>>
 type SchemaRecordJson = Readonly<Record<string, unknown>>
@@ -178,6 +179,11 @@ export class SchemasTopicState {
    */
   findHighestId(context?: string): number {
     return findHighestId([...this.#history.values()].flat(), context)
+  }
+
+  /** Describes all ids that were ever assigned, including those of deleted schemas. */
+  toGivenIds(): GivenSchemaIds {
+    return toGivenIds([...this.#history.values()].flat())
   }
 
   /**

@@ -95,6 +95,7 @@ export const prepareAbandon = async (scope: RunScope, plan: AbandonPlan): Promis
     need: listLeftItems(abandoned.changes, 'parallel-sets').length > 0 ? 'recreate' : 'look',
     // A saved survey would show the half-recovered cluster, and `kdr assess` would count a loss against it.
     skipsBaseline: true,
+    stores: { where: restore?.store },
     takeOver,
     overrides: { notifier: null },
     amend: (journalled) => ({

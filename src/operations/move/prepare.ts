@@ -171,5 +171,7 @@ export const prepareMove = async (scope: RunScope, plan: MoveRunPlan): Promise<P
     const signal = world.ports.clock.deadline(FINAL_SURVEY_TIMEOUT_MS)
     return { ...result, survey: await world.observe(PAIR_ASPECTS, result.survey, signal).catch(() => result.survey) }
   }
-  return { ...move, session: await scope.openSession(world, plan), need: 'look', skipsBaseline: true, conclude }
+  // Clients wait for the switch, and the store may be lost with the source.
+  const stores = { where: move.options.store, clusters: Object.values(move.pair.worlds), timeout: seconds(5) }
+  return { ...move, session: await scope.openSession(world, plan), need: 'look', skipsBaseline: true, stores, conclude }
 }

@@ -97,9 +97,12 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
     const located = resumed && isFromColleague(resumed) ? relocateDeployment(ports, world, journalled) : journalled
     return plan.connectStopped ? confirmStoppedConnect(located) : located
   }
-  const run = { world, session, options, need: scenario.need(options), assumesFailure, amend }
-
   const { data, rebuild } = options
+  // The name of a backup of the schemas may be a path in another store.
+  const given = resumed || options.schemas === null ? undefined : plan.choices.backup
+  const where = rebuild?.backup?.store ?? data?.store ?? store ?? (given && ports.stores.choose(given).where)
+  const run = { world, session, options, need: scenario.need(options), assumesFailure, amend, stores: { where } }
+
   if (rebuild?.backup) {
     const { backup } = rebuild
     // On Kubernetes, even a run without pods must read their markers: the pods of an earlier run may still be loading.

@@ -43,6 +43,7 @@ export const prepareRestore = async (scope: RunScope, plan: RestoreRunPlan): Pro
     ),
     options,
     need: 'look',
+    stores: { where: options.store },
     continues: interrupted?.resume?.run,
     takeOver: interrupted?.takeOver,
     // Do not show the times of earlier restores, which had other sizes. kdr shows a forecast instead.

@@ -24,7 +24,8 @@ import {
   type SchemaManifest,
   type SettingsBySubject,
 } from '../../model/schema-registry.ts'
-import { buildIdPlaceholder, RESERVED_IDS } from '../../model/schemas/merge.ts'
+import { computeJumpTarget, type EarlierSchemaIds } from '../../model/schemas/given-ids.ts'
+import { buildIdPlaceholder } from '../../model/schemas/merge.ts'
 import {
   findHighestId,
   listManifestRecords,
@@ -34,6 +35,7 @@ import {
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
+import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { minutes, seconds } from '../../units.ts'
 import {
@@ -44,6 +46,7 @@ import {
   type SchemaLoss,
   withSchemasRestored,
 } from './assess.ts'
+import { createIdJump, type IdJump } from './id-jump.ts'
 
 /** Lists the mode of each instance, with null for one that kdr could not read. */
 const listInstanceModes = (now: Survey): readonly (string | null)[] =>
@@ -183,19 +186,48 @@ const computeFinalModes = ({ versions, modes }: SchemaManifest): SettingsBySubje
   ...omitImportModes(modes),
 })
 
+/** Importing and soft-deleting a placeholder raises the id counter of a context in mode IMPORT. */
+const importPlaceholder = async (
+  { change }: WriteWorld,
+  url: string,
+  context: string,
+  id: number,
+  signal: AbortSignal,
+) => {
+  const placeholder = buildIdPlaceholder(context, id)
+  await change.registry.importVersion(url, placeholder, signal)
+  await change.registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
+}
+
+/** Raises the id counters of contexts that have no schema to import. */
+const skipIdsOfContexts = async (
+  world: WriteWorld,
+  url: string,
+  contexts: readonly string[],
+  id: number,
+  signal: AbortSignal,
+) => {
+  for (const context of contexts) {
+    await world.change.registry.setMode(url, context, 'IMPORT', signal)
+    await importPlaceholder(world, url, context, id, signal)
+    await world.change.registry.setMode(url, context, READWRITE, signal)
+  }
+}
+
 /** Imports what is still missing, so that an interrupted import continues where it stopped. */
 const importMissing = async (
   world: WriteWorld,
   url: string,
   manifest: SchemaManifest,
   path: string,
+  jump: IdJump,
   signal: AbortSignal,
 ): Promise<void> => {
   const { registry } = world.change
   const view = getRegistryView(await world.survey())
   if (view === null || !view.stored.known) throw new Error('the schemas of the registry could not be read')
 
-  const { keys, modes } = view.stored.value
+  const { keys, modes, isDenied } = view.stored.value
   const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) =>
     list.find((key) => key.subject === subject && key.version === version)
   const sortedVersions = sortSchemasForImport(manifest.versions, path)
@@ -206,15 +238,29 @@ const importMissing = async (
   const contexts = listSchemaContexts(missing)
   for (const context of contexts) await registry.setMode(url, context, 'IMPORT', signal)
 
-  // Records and clients may use ids that the manifest lacks, and new schemas must never get those ids. Importing and
-  // soft-deleting a placeholder raises the id counter above them. The empty string names the default context.
+  // Records and clients may use ids that the manifest lacks, and new schemas must never get those ids.
   const { uses } = await sampleSchemaUse(world, sortedVersions, null, signal)
-  if (missing.length > 0 || listLostUses(uses, sortedVersions).length > 0)
-    for (const context of ['', ...contexts]) {
-      const placeholder = buildIdPlaceholder(context, findHighestId([...uses, ...sortedVersions]) + RESERVED_IDS)
-      await registry.importVersion(url, placeholder, signal)
-      await registry.deleteVersion(url, placeholder.subject, placeholder.version, signal)
-    }
+  if (missing.length > 0 || listLostUses(uses, sortedVersions).length > 0) {
+    // The mode IMPORT has removed the placeholders of earlier jumps, but the topic may still have their records.
+    const records = isDenied ? [] : await readSchemaRecords(world, view.topic, signal)
+    const highestId = Math.max(
+      findHighestId([...uses, ...sortedVersions]),
+      new SchemasTopicState(records).findHighestId(),
+    )
+    const plan = (earlier: EarlierSchemaIds) => ({ nextId: computeJumpTarget(highestId, earlier) + 1 })
+    const { planned, earlier } = await jump.planAboveEarlier(world, plan, signal)
+    const [id, saved] = [planned.nextId - 1, listSchemaContexts(sortedVersions)]
+    await jump.reserve(world, { highestId: id, contexts: saved }, signal)
+    await skipIdsOfContexts(
+      world,
+      url,
+      earlier.contexts.filter((context) => !saved.includes(context)),
+      id,
+      signal,
+    )
+    // The empty string names the default context.
+    for (const context of ['', ...contexts]) await importPlaceholder(world, url, context, id, signal)
+  }
 
   for (const version of missing) await registry.importVersion(url, version, signal)
 
@@ -252,6 +298,7 @@ const describeLeftOut = (leftOut: readonly string[]): readonly string[] =>
 const importSchemas = (incident: RegistryDecision): Step => {
   /** The types of saved records that the import does not restore. */
   let leftOut: readonly string[] = []
+  const jump = createIdJump()
   return act<ImportSchemasTarget>({
     id: 'import-schemas',
     title: 'Register every version with its old id',
@@ -290,8 +337,10 @@ const importSchemas = (incident: RegistryDecision): Step => {
     }),
     act: async (world, { url }, signal) => {
       const file = incident.manifest
-      if (file !== null) await importMissing(world, url, await reloadSchemaManifest(world, file), file.path, signal)
+      if (file !== null)
+        await importMissing(world, url, await reloadSchemaManifest(world, file), file.path, jump, signal)
     },
+    followUps: jump.followUps,
     expect: (now) => withSchemasRestored(now, incident),
     done: (now, { configs, modes }) => {
       const view = getRegistryView(now)
@@ -313,11 +362,11 @@ const importSchemas = (incident: RegistryDecision): Step => {
         return {
           state: 'done',
           detail: [
-            `all ${safe.length} versions are registered, with the settings that the manifest has`,
+            jump.describe(`all ${safe.length} versions are registered, with the settings that the manifest has`),
             ...describeLeftOut(leftOut),
           ].join('; '),
           measure,
-          ...(leftOut.length > 0 && { warning: { toDo: 'complete the import by hand' } }),
+          warning: leftOut.length > 0 ? { toDo: 'complete the import by hand' } : jump.warning(),
         }
 
       return {

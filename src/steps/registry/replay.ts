@@ -17,8 +17,15 @@ import {
 } from '../../judgement/schema-ids.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
+import { type EarlierSchemaIds, NO_EARLIER_IDS } from '../../model/schemas/given-ids.ts'
 import { planSchemaMerge } from '../../model/schemas/merge.ts'
-import { findHighestId, replaySchemaRecords, type SchemaRecord, toSchemaKey } from '../../model/schemas/records.ts'
+import {
+  findHighestId,
+  replaySchemaRecords,
+  type SchemaRecord,
+  SchemasTopicState,
+  toSchemaKey,
+} from '../../model/schemas/records.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -26,6 +33,7 @@ import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { sampleSchemaUse } from '../../survey/schema-use.ts'
 import { hours, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
+import { createIdJump, type IdJump } from './id-jump.ts'
 
 interface SavedSchemas {
   /** The registry's topic. */
@@ -67,7 +75,12 @@ const NOTHING_MISSING = { nothing: 'no schema is known to be missing' }
  */
 const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) => {
   let sample: Awaited<ReturnType<typeof sampleSchemaUse>> | undefined
-  return async (world: ReadWorld, savedWins: boolean, signal = world.clock.deadline(hours(1))) => {
+  return async (
+    world: ReadWorld,
+    savedWins: boolean,
+    signal = world.clock.deadline(hours(1)),
+    earlier = NO_EARLIER_IDS,
+  ) => {
     const source = await load(world, signal)
     if (source === null) return null
     const { topic, records, isCurrent = false, highestLostId = 0 } = source
@@ -82,7 +95,7 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     const isIncomplete = sample.isCutShort || sample.unread.some(({ hasSubject }) => hasSubject)
     const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
     const highestLost = Math.max(highestLostId, assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
-    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent })
+    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent, earlier })
     return { ...merge, ...sample, isIncomplete, topic, live: liveRecords, saved }
   }
 }
@@ -91,10 +104,20 @@ type SchemaComparer = ReturnType<typeof createComparer>
 
 /**
  * Plans the merge again and appends its records. An earlier plan may be outdated, because producers may have registered
- * schemas while kdr waited for the operator.
+ * schemas while kdr waited for the operator or for the backup store.
  */
-const appendMerge = async (world: WriteWorld, compare: SchemaComparer, savedWins: boolean, signal: AbortSignal) => {
-  const merge = await compare(world, savedWins, signal)
+const appendMerge = async (
+  world: WriteWorld,
+  compare: SchemaComparer,
+  jump: IdJump,
+  savedWins: boolean,
+  signal: AbortSignal,
+) => {
+  const plan = (earlier: EarlierSchemaIds) => compare(world, savedWins, signal, earlier)
+  const { planned, earlier } = await jump.planAboveEarlier(world, plan, signal)
+  if (planned !== null)
+    await jump.reserve(world, new SchemasTopicState([...planned.live, ...planned.records]).toGivenIds(), signal)
+  const merge = await plan(earlier)
   if (merge !== null) await appendToCompactedTopic(world, merge.topic, merge.records, signal)
   return { versions: merge?.restored.length ?? 0, nextId: merge?.nextId ?? null }
 }
@@ -104,7 +127,17 @@ type AppendReceipt = Awaited<ReturnType<typeof appendMerge>>
 const describeAppended = ({ versions, nextId }: AppendReceipt): string =>
   `${plural(versions, 'version')} restored${nextId === null ? '' : `; new schemas get ids from ${nextId} on`}`
 
-const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaReplaySpec, compare: SchemaComparer) =>
+const reportAppended = (jump: IdJump) => ({
+  summary: (receipt: AppendReceipt) => jump.describe(describeAppended(receipt)),
+  warning: jump.warning,
+  followUps: jump.followUps,
+})
+
+const appendSchemas = (
+  { id, title, guards = [], expect, optional }: SchemaReplaySpec,
+  compare: SchemaComparer,
+  jump: IdJump,
+) =>
   perform<{ topic: string; records: number; changes: readonly string[] }, AppendReceipt>({
     id,
     title,
@@ -131,9 +164,9 @@ const appendSchemas = ({ id, title, guards = [], expect, optional }: SchemaRepla
       sentence: `restore the registry's missing data (${plural(records, 'record')} in topic ${topic})`,
       changes,
     }),
-    act: (world, _, signal) => appendMerge(world, compare, false, signal),
+    act: (world, _, signal) => appendMerge(world, compare, jump, false, signal),
     ...omitUndefined({ expect, optional }),
-    summary: describeAppended,
+    ...reportAppended(jump),
   })
 
 interface SchemaClashes {
@@ -204,6 +237,7 @@ const overwriteClashes = (
   { guards = [], needsNamedLoss }: SchemaReplaySpec,
   compare: SchemaComparer,
   found: Decision<SchemaClashes>,
+  jump: IdJump,
 ) =>
   perform<SchemaClashes, AppendReceipt>({
     id: 'overwrite-schema-ids',
@@ -235,13 +269,20 @@ const overwriteClashes = (
       statement: clashing.map(describeAmbiguousId),
       challenge: `${clashing.length}`,
     }),
-    act: (world, _, signal) => appendMerge(world, compare, true, signal),
-    summary: describeAppended,
+    act: (world, _, signal) => appendMerge(world, compare, jump, true, signal),
+    ...reportAppended(jump),
   })
 
 /** Returns the three steps of the header, and the result of the second one as `clashes`. */
 export const replaySchemas = (spec: SchemaReplaySpec) => {
   const compare = createComparer(spec)
   const clashes = findClashes(compare)
-  return { clashes, steps: [appendSchemas(spec, compare), clashes.step, overwriteClashes(spec, compare, clashes)] }
+  return {
+    clashes,
+    steps: [
+      appendSchemas(spec, compare, createIdJump()),
+      clashes.step,
+      overwriteClashes(spec, compare, clashes, createIdJump()),
+    ],
+  }
 }

@@ -3,10 +3,13 @@
 import { perform, type Step } from '../../engine/step.ts'
 import { kdr } from '../../model/advice.ts'
 import { RESERVED_IDS_SUBJECT } from '../../model/schema-registry.ts'
+import { type EarlierSchemaIds, NO_EARLIER_IDS } from '../../model/schemas/given-ids.ts'
 import { planIdSkip, type SchemaIdsInUse } from '../../model/schemas/merge.ts'
+import { SchemasTopicState } from '../../model/schemas/records.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
 import { minutes, seconds } from '../../units.ts'
 import { appendToCompactedTopic } from '../compacted-topic.ts'
+import { createIdJump } from './id-jump.ts'
 
 export const SKIP_SCHEMA_IDS_STEP_ID = 'skip-schema-ids'
 
@@ -14,8 +17,9 @@ export const SKIP_SCHEMA_IDS_STEP_ID = 'skip-schema-ids'
  * Builds the step. `getIdsInUse` returns null if the run has not taken the registry's topic back. It must read a
  * journalled decision, by which a resume recognises the placeholder that the run has already written.
  */
-export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | null): Step =>
-  perform<SchemaIdsInUse, number>({
+export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | null): Step => {
+  const jump = createIdJump()
+  return perform<SchemaIdsInUse, number>({
     id,
     title: 'Skip the ids of lost schemas',
     brief: true,
@@ -32,16 +36,28 @@ export const skipSchemaIds = (id: string, getIdsInUse: () => SchemaIdsInUse | nu
       sentence: `write the soft-deleted subject ${RESERVED_IDS_SUBJECT} into ${topic}`,
       outcome: 'new schemas do not get the ids of lost ones',
     }),
-    act: async (world, { topic, highestId }, signal) => {
-      const { records, nextId } = planIdSkip(await readSchemaRecords(world, topic, signal), highestId)
-      if (records.length > 0) await appendToCompactedTopic(world, topic, records, signal)
+    act: async (world, inUse, signal) => {
+      const live = await readSchemaRecords(world, inUse.topic, signal)
+      const plan = (earlier: EarlierSchemaIds) => {
+        const contexts = [...earlier.contexts, ...('contexts' in inUse ? inUse.contexts : [])]
+        return planIdSkip(live, inUse.highestId, { ...earlier, contexts })
+      }
+      const plain = plan(NO_EARLIER_IDS)
+      // A placeholder that is already there stays the only one.
+      const { records, nextId } =
+        plain.records.length === 0 ? plain : (await jump.planAboveEarlier(world, plan, signal)).planned
+      await jump.reserve(world, new SchemasTopicState([...live, ...records]).toGivenIds(), signal)
+      if (records.length > 0) await appendToCompactedTopic(world, inUse.topic, records, signal)
       return nextId
     },
-    summary: (nextId) => `new schemas get ids from ${nextId} on`,
+    summary: (nextId) => jump.describe(`new schemas get ids from ${nextId} on`),
+    warning: jump.warning,
     followUps: () => [
+      ...jump.followUps(),
       {
         text: 'producers may still cache the ids of lost schemas. If you have an export with newer schemas, restore it',
         command: kdr('recover', 'schema-registry', '--schemas', 'FILE'),
       },
     ],
   })
+}

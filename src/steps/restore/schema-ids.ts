@@ -10,9 +10,9 @@ import { decide, type Step } from '../../engine/step.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { hasLoadModeConfigs } from '../../model/contents.ts'
 import { findTopicId } from '../../model/facts.ts'
-import { RESERVED_IDS, type SchemaIdsInUse } from '../../model/schemas/merge.ts'
+import { RESERVED_IDS, uniteSchemaIds } from '../../model/schemas/given-ids.ts'
+import type { SchemaIdsInUse } from '../../model/schemas/merge.ts'
 import { hasRegistryRecords, SchemasTopicState } from '../../model/schemas/records.ts'
-import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { PROJECTED_SOURCE } from '../../survey/projection.ts'
 import { readSchemaRecords } from '../../survey/read-schemas.ts'
@@ -28,7 +28,6 @@ import {
   restoresData,
   toStepId,
 } from './context.ts'
-import { listPastRestores } from './earlier-restores.ts'
 
 const TIMEOUT_MS = hours(1)
 
@@ -45,14 +44,6 @@ const isOriginal = async (restore: RestoreContext, world: ReadWorld, plan: Topic
     restore.plan.value().partitions.every((each) => each.target !== target || isFullyLoaded(now, each))
   )
 }
-
-/** Lists the ids to which earlier restores have skipped. The backup may be older than those restores. */
-const listEarlierSkips = (world: ReadWorld, now: Survey, topic: string): readonly number[] =>
-  listPastRestores(world, now).flatMap(({ run, schemaIds, opened }) =>
-    run !== world.history?.own && schemaIds?.topic === topic && opened.topics.includes(topic)
-      ? [schemaIds.highestId + RESERVED_IDS]
-      : [],
-  )
 
 /** Returns null if the restore does not take the registry's topic back. A copy under another name is not that topic. */
 const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<SchemaIdsInUse | null> => {
@@ -74,15 +65,15 @@ const findIdsInUse = async (restore: RestoreContext, world: ReadWorld): Promise<
 
   const isReplaced = (was === 'replace' || was === 'written') && now.contents.by !== PROJECTED_SOURCE
   const replaced = isReplaced ? await readSchemaRecords(world, topic, signal) : []
-  const highestIds = [saved, listExportedRecords(metadata), replaced].map((records) =>
-    new SchemasTopicState(records).findHighestId(),
+  const { highestId, contexts } = uniteSchemaIds(
+    [saved, listExportedRecords(metadata), replaced].map((records) => new SchemasTopicState(records).toGivenIds()),
   )
   // A topic that ends with the placeholder of an earlier restore has given out no id since. That skip is enough.
   const isSkipped = restore.plan.value().partitions.some((each) => each.target === topic && countPlaceholders(each) > 0)
-  const earlier = isSkipped
-    ? [new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId() - RESERVED_IDS]
-    : listEarlierSkips(world, now, topic)
-  return { topic, highestId: Math.max(...highestIds, ...earlier) }
+  const skippedFrom = isSkipped
+    ? new SchemasTopicState(await readSchemaRecords(world, topic, signal)).findHighestId() - RESERVED_IDS
+    : 0
+  return { topic, highestId: Math.max(highestId, skippedFrom), contexts }
 }
 
 export interface SchemaIdSkip {

@@ -121,6 +121,8 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
       return `${line.key} ${line.by === 'policy' ? 'without a question, kdr' : line.by} chose: ${line.choice}`
     case 'loss.found':
       return describeFoundLoss(line)
+    case 'schema-ids.reserved':
+      return `reserved the schema ids up to ${line.highestId}`
     case 'evidence.kept':
       return `kept ${line.file}`
     case 'note':

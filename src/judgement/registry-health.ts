@@ -22,6 +22,7 @@ import {
   unknownCheck,
 } from './findings.ts'
 import {
+  describeRepeatedIds,
   describeStaleness,
   explainDifferingLists,
   findDependencyProblem,
@@ -72,11 +73,14 @@ interface RegistryHealthOptions {
 const checkSchemasComplete = (
   now: Survey,
   expected: readonly SchemaKey[],
-  { hasBackup, mustServe }: RegistryHealthOptions,
+  { hasBackup, mustServe, judgesRecords }: RegistryHealthOptions,
 ): CheckOutcome => {
   const view = getRegistryView(now)
   if (view === null) return unknownCheck('the registry')
   if (!view.stored.known) return unknownCheck(`${view.topic}: ${view.stored.why}`)
+
+  const repeatedIds = judgesRecords ? describeRepeatedIds(view) : null
+  if (repeatedIds !== null) return failCheck(repeatedIds)
 
   const stored = view.stored.value.keys
   const mayHide = subtractSchemas(stored, mustServe ?? stored)

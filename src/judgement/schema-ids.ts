@@ -73,21 +73,29 @@ const nameVersions = (all: readonly SchemaVersion[]) =>
 
 /**
  * Lists the ids that mean one schema in the backup and another in the registry. Each comes with the topics whose
- * sampled records have the id, and those named by its subjects, because a sample may miss records.
+ * sampled records have the id, and those named by its subjects, because a sample may miss records. `versions` are all
+ * schemas, which tell in which context a record means its id.
  */
 export const listClashingIds = (
   clashes: readonly SchemaClash[],
   uses: readonly SchemaUse[],
   existingTopics: ReadonlySet<string>,
-): readonly AmbiguousId[] =>
-  [...groupBy(clashes, ({ live }) => live.id)].map(([id, clashesOfId]) => {
+  versions: readonly SchemaKey[],
+): readonly AmbiguousId[] => {
+  const findSchema = createSchemaFinder(versions)
+  const usesById = groupBy(uses, (use) => toIdKey(findSchema(use) ?? { subject: '', id: use.id }))
+  return [...groupBy(clashes, ({ live }) => toIdKey(live))].map(([idKey, clashesOfId]) => {
     const [saved, live] = [clashesOfId.map((clash) => clash.saved), clashesOfId.map((clash) => clash.live)]
     const topicsOfSubjects = [...saved, ...live]
       .flatMap((each) => getSubjectTopic(each) ?? [])
       .filter((name) => existingTopics.has(name))
-    const topics = unique([...topicsOfSubjects, ...uses.flatMap((use) => (use.id === id ? [use.topic] : []))]).sort()
-    return { id, saved: nameVersions(saved), live: nameVersions(live), topics }
+    const topics = unique([...topicsOfSubjects, ...(usesById.get(idKey) ?? []).map(({ topic }) => topic)]).sort()
+    return { id: live[0]?.id ?? 0, saved: nameVersions(saved), live: nameVersions(live), topics }
   })
+}
+
+/** Returns the same key as `toIdKey`. The name of a version begins with its subject, and so with its context. */
+export const toAmbiguousIdKey = ({ id, live: [subject = ''] }: AmbiguousId): string => toIdKey({ subject, id })
 
 /**
  * Lists the ids that no backup has, and that the registry seems to have given to a new schema after losing the old one.

@@ -42,6 +42,29 @@ export const REGISTRY_STARTUP_MS = minutes(2)
 /** Returns null if there is no view. Only `registry.known` tells whether the cluster has no registry. */
 export const getRegistryView = ({ registry }: Survey): RegistryView | null => (registry.known ? registry.value : null)
 
+/** The names of the settings that kdr's advice mentions. */
+const SETTING_NAMES = {
+  confluent: {
+    eligibility: 'leader.eligibility',
+    host: 'host.name (SCHEMA_REGISTRY_HOST_NAME)',
+    port: 'port in listeners (SCHEMA_REGISTRY_LISTENERS)',
+    topicAndGroup: 'kafkastore.topic and schema.registry.group.id',
+  },
+  karapace: {
+    eligibility: 'master_eligibility',
+    host: 'advertised_hostname (KARAPACE_ADVERTISED_HOSTNAME)',
+    port: 'advertised_port (KARAPACE_ADVERTISED_PORT)',
+    topicAndGroup: 'topic_name and group_id',
+  },
+} as const
+
+const getRegistrySettingNames = (now: Survey) => SETTING_NAMES[getRegistryView(now)?.flavour ?? 'confluent']
+
+export const adviseOnDuplicateUrls = (now: Survey): string => {
+  const { host, port } = getRegistrySettingNames(now)
+  return `give each instance its own ${host} or its own ${port}, then restart them`
+}
+
 /** A missing dependency, which makes every restart fail. `lacksData` means that it could not be read. */
 interface RegistryDependencyProblem {
   readonly because: string
@@ -237,8 +260,7 @@ export const explainDifferingLists = (hasPassedWriteTest: boolean): string =>
 export const findRegistryMixUp = (now: Survey): { readonly because: string; readonly advice: string } | null => {
   const view = getRegistryView(now)
   if (view === null) return null
-  const advice =
-    'give all instances of a registry the same kafkastore.topic and schema.registry.group.id, which no other registry may use. Then restart those that you have changed'
+  const advice = `give all instances of a registry the same ${getRegistrySettingNames(now).topicAndGroup}, which no other registry may use. Then restart those that you have changed`
   if (view.leader.known && view.leader.value?.isForeign)
     return {
       because: `${view.leader.value.url} leads group ${view.group}, but has other schemas than ${view.topic}: new schemas may go to another registry`,
@@ -296,7 +318,7 @@ export const findLeaderObstacle = (now: Survey): LeaderObstacle | null => {
 
   if (leader === null) {
     if (identities.some(({ eligible }) => eligible)) return null
-    const setting = identities.some(({ isKarapace }) => isKarapace) ? 'master_eligibility' : 'leader.eligibility'
+    const setting = getRegistrySettingNames(now).eligibility
     return {
       because: `no instance may lead, because all have ${setting}=false: reads work, writes fail`,
       advice: `set ${setting}=true on one instance, and restart it. If another instance is meant to lead, start that one`,
@@ -314,10 +336,11 @@ export const findLeaderObstacle = (now: Survey): LeaderObstacle | null => {
       identities.map(({ url }) => url),
       leader.url,
     ) || 'the leader'
+  const andPort = view.flavour === 'karapace' ? 'check its advertised_port, ' : ''
   const problem = leader.answers.known ? 'nothing answers there' : 'kdr cannot reach that address'
   return {
     because: `${name} runs and leads, but advertises ${leader.url}, and ${problem}. The other instances send their writes to that address`,
-    advice: `set host.name (SCHEMA_REGISTRY_HOST_NAME) of ${name} to a name that the other instances and kdr can reach, and restart it`,
+    advice: `set ${getRegistrySettingNames(now).host} of ${name} to a name that the other instances and kdr can reach, ${andPort}and restart it`,
     isProven: leader.answers.known || now.writeTest?.registry?.isLeaderUnreached === true,
   }
 }
@@ -444,6 +467,17 @@ export const listMemoryOnlySchemas = (view: RegistryView | null): readonly strin
           .flatMap((held) => listLostSchemas(view, held))
           .map(describeSchemaVersion),
   )
+
+/** Describes the ids that the registry has for several schemas, or returns null if kdr has seen none. */
+export const describeRepeatedIds = ({ stored, topic }: RegistryView): string | null => {
+  const repeated = stored.known ? (stored.value.repeatedIds ?? []) : []
+  const described = repeated.map(
+    ({ id, versions, served }) => `id ${id} (${joinTruncated(versions, 3)}; it serves ${served})`,
+  )
+  return repeated.length === 0
+    ? null
+    : `Karapace has different schemas under one id in ${topic}, so records of all but one decode wrongly: ${joinTruncated(described, 3)}`
+}
 
 /** A starting instance writes to its topic within this time (kafkastore.init.timeout.ms). */
 const FIRST_WRITE_MS = minutes(1)
@@ -594,6 +628,9 @@ const diagnoseInstances = (survey: Survey): RuleResult => {
     }
 
   if (faults.length > 0) return ruleMatches(verdict, faults.join('; '), by)
+
+  const repeatedIds = describeRepeatedIds(view)
+  if (repeatedIds !== null) return ruleMatches(verdict, repeatedIds, view.stored.by)
 
   const hasNoSchemas = view.instances.length > 0 && view.instances.every(({ empty }) => empty === true)
   const differingLists = survey.writeTest?.registry?.result === 'passed' ? null : describeDifferingLists(survey)

@@ -45,6 +45,12 @@ export const toPlainSubject = ({ subject }: Pick<SchemaKey, 'subject'>): string 
 export const toIdKey = ({ subject, id }: Pick<SchemaKey, 'subject' | 'id'>): string =>
   `${getSubjectContext(subject)}${id}`
 
+/** Whether one id has different schemas among these versions. Only Karapace keeps such versions. */
+export const hasRepeatedId = (keys: readonly SchemaKey[]): boolean => {
+  const withText = keys.flatMap((key) => ('digest' in key ? [key] : []))
+  return new Set(withText.map(toIdKey)).size < new Set(withText.map((key) => `${toIdKey(key)} ${key.digest}`)).size
+}
+
 export const toVersionKey = ({ subject, version }: Pick<SchemaKey, 'subject' | 'version'>): string =>
   `${subject} ${version}`
 
@@ -197,6 +203,12 @@ interface SchemasTopicContents extends Pick<SchemaSet, 'configs' | 'modes'> {
   readonly keys: readonly SchemaKey[]
   /** Versions that were deleted permanently, by `toVersionKey`, until compaction removes their tombstones. */
   readonly removed?: readonly string[]
+  /** The ids that Karapace has for several schemas, with their versions and the served one, by `toVersionKey`. */
+  readonly repeatedIds?: readonly {
+    readonly id: number
+    readonly versions: readonly string[]
+    readonly served: string
+  }[]
   /** kdr may not read the topic, so these are the contents of an instance. */
   readonly isDenied?: true
 }
@@ -205,6 +217,8 @@ export interface RegistryView {
   readonly topic: string
   readonly group: string
   readonly instances: readonly RegistryInstance[]
+  /** Omitted unless kdr has seen that the registry is Karapace. */
+  readonly flavour?: RegistryFlavour
   /** Instances in the group. */
   readonly identities: Known<readonly RegistryIdentity[]>
   /** From DescribeGroups; null: the group has no leader, so reads work and writes fail. */

@@ -81,7 +81,7 @@ export const exportSchemas = async (
     : undefined
 
   let records: readonly SchemaRecord[] = (stored ?? []).filter((record) => !isCanarySubject(parseSchemaRecord(record)))
-  const inTopic = new Set(replaySchemaRecords(records).versions.map(describeSchemaVersion))
+  const inTopic = new Set(replaySchemaRecords(records, view.flavour).versions.map(describeSchemaVersion))
   const onlyInMemory = (served?.versions ?? []).map(describeSchemaVersion).filter((name) => !inTopic.has(name))
   if (stored !== undefined) missing.push(...onlyInMemory.map((name) => `${name} is not in ${view.topic}`))
 
@@ -90,9 +90,13 @@ export const exportSchemas = async (
   if (served !== null && onlyInMemory.length > 0)
     records = [
       ...records,
-      ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), { savedWins: true, isCurrent: true }).records,
+      ...planSchemaMerge(records, encodeSchemaSet(served, served.fields), {
+        flavour: view.flavour,
+        savedWins: true,
+        isCurrent: true,
+      }).records,
     ]
-  const { versions, configs, modes } = replaySchemaRecords(records)
+  const { versions, configs, modes } = replaySchemaRecords(records, view.flavour)
 
   // In the topic, sensitive metadata is encrypted. An import needs it in plain form, so take it from the instance.
   const servedExtras = new Map(served?.versions.map((each) => [toSchemaIdentity(each), pickSchemaExtras({ ...each })]))

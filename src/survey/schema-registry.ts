@@ -1,7 +1,7 @@
 // Reads the state of the Schema Registry. kdr asks each instance, and finds the leader through the registry's Kafka
 // group. An instance is known to fail if it refuses the connection, answers with an error, or hangs. After any other
 // timeout, its state is unknown. `held` are the schemas in an instance's memory, and `stored` those in the topic.
-import { omitUndefined, parseJsonObject, pick } from '../collections.ts'
+import { isPlainObject, omitUndefined, parseJsonObject, pick } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
 import { formatHostPort, isSameAddress, urlToHostPort } from '../model/connection.ts'
 import type { GroupDescription } from '../model/contents.ts'
@@ -9,6 +9,8 @@ import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown, unknownAf
 import type { ClusterNode } from '../model/node.ts'
 import {
   DEFAULT_REGISTRY_TOPIC_AND_GROUP,
+  hasRepeatedId,
+  type RegistryFlavour,
   type RegistryIdentity,
   type RegistryInstance,
   type RegistryLeader,
@@ -185,7 +187,8 @@ const isGroupRebalancing = ({ state }: GroupDescription): boolean => !['Stable',
 
 /**
  * Parses the registry's group (SchemaRegistryProtocol). A member's metadata is its identity, and the assignment names
- * the leader. Error 1 means that two instances advertise the same URL.
+ * the leader. Error 1 means that two instances advertise the same URL. Karapace also names a master if no instance is
+ * eligible, but that one takes no writes.
  */
 const parseRegistryGroup = ({
   state,
@@ -199,11 +202,21 @@ const parseRegistryGroup = ({
   if (state !== 'Stable') throw new Error(`the group is rebalancing (${state})`)
   for (const { assignment } of members) {
     const { error, master_identity: master } = parseProtocolJson(assignment)
-    if (error === 0 && typeof master === 'object' && master !== null)
-      return { identities, leader: parseIdentity({ ...master }) }
+    if (error === 0 && isPlainObject(master) && master['master_eligibility'] !== false)
+      return { identities, leader: parseIdentity(master) }
   }
   return { identities, leader: null }
 }
+
+/** Recognises Karapace by its group, or by its schemas while the group cannot be read. */
+const findFlavour = (
+  group: Known<ReturnType<typeof parseRegistryGroup>>,
+  instances: readonly RegistryInstance[],
+): RegistryFlavour | undefined =>
+  (group.known && group.value.identities.some(({ isKarapace }) => isKarapace)) ||
+  instances.some(({ held }) => held.known && hasRepeatedId(held.value))
+    ? 'karapace'
+    : undefined
 
 const matchesUrl = ({ url, member: node }: RegistryEndpoint, otherUrl: string): boolean =>
   urlToHostPort(url) === urlToHostPort(otherUrl) || (node !== null && isListeningAt(node, otherUrl))
@@ -235,6 +248,7 @@ const checkLeader = async (
 const readSchemasTopicContents = async (
   context: RegistrySurveyContext,
   instances: Promise<readonly RegistryInstance[]>,
+  flavour: Promise<RegistryFlavour | undefined>,
 ): Promise<RegistryView['stored']> => {
   const { topic } = context.settings
   const { kafka, registry } = context.ports
@@ -251,7 +265,7 @@ const readSchemasTopicContents = async (
   return readKnown(context, context.schemasTimeout, `records of ${topic}`, async (signal) => {
     try {
       const records = await readPartitionRecords(kafka, topic, signal)
-      const { versions, ...rest } = replaySchemaRecords(records)
+      const { versions, ...rest } = replaySchemaRecords(records, await flavour)
       const marksStarts = records.some((record) => parseSchemaRecord(record).type === 'NOOP')
       const firstWrittenAt = marksStarts && records[0]?.offset === 0n ? records[0].timestamp : undefined
       return { records: records.length, keys: versions.map(toSchemaKey), ...rest, ...omitUndefined({ firstWrittenAt }) }
@@ -328,10 +342,12 @@ const readRegistryOnce = async (
     isRebalancing = isGroupRebalancing(description)
     return parseRegistryGroup(description)
   })
-  const [instances, stored, groupState] = await Promise.all([
+  const pendingFlavour = Promise.all([pendingGroup, pendingInstances]).then((read) => findFlavour(...read))
+  const [instances, stored, groupState, flavour] = await Promise.all([
     pendingInstances,
-    readSchemasTopicContents(context, pendingInstances),
+    readSchemasTopicContents(context, pendingInstances, pendingFlavour),
     pendingGroup,
+    pendingFlavour,
   ])
   const leader = groupState.known ? await checkLeader(context, groupState.value, endpoints, instances) : null
   const isCompared = stored.known && !stored.value.isDenied && instances.every(({ held }) => held.known)
@@ -344,6 +360,7 @@ const readRegistryOnce = async (
       topic,
       group,
       instances,
+      ...omitUndefined({ flavour }),
       identities: mapKnown(groupState, ({ identities }) => identities),
       leader: mapKnown(groupState, () => leader),
       stored,

@@ -8,6 +8,7 @@ import { describeSchemaVersion, type SchemaKey } from '../../model/schema-regist
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../findings.ts'
 import {
+  adviseOnDuplicateUrls,
   findDependencyProblem,
   getRegistryView,
   listDuplicateUrls,
@@ -59,7 +60,7 @@ export const uniqueUrlsGuard = <T>(): Guard<T> =>
         'URLS',
         'more than one instance advertises the same URL',
         duplicates,
-        'give each instance its own host.name or listeners',
+        adviseOnDuplicateUrls(now),
       )
     },
   })

@@ -16,6 +16,7 @@ import {
   isOwnSubject,
   qualifyReference,
   RESERVED_IDS_SUBJECT,
+  type RegistryFlavour,
   type SchemaReference,
   type SchemaVersion,
   toIdKey,
@@ -35,6 +36,7 @@ import {
   encodeSchemaRecord,
   encodeSchemaTombstone,
   findHighestId,
+  isSameSchemaText,
   parseSchemaRecord,
   type SchemaRecord,
   SchemasTopicState,
@@ -92,8 +94,7 @@ export const planIdSkip = (liveRecords: readonly SchemaRecord[], highestId: numb
   return { records: contexts.map((context) => encodeSchemaRecord(buildIdPlaceholder(context, id))), nextId: id + 1 }
 }
 
-const isSameText = (a: SchemaVersion, b: SchemaVersion) => a.schema === b.schema || digestSchema(a) === digestSchema(b)
-const isSame = (a: SchemaVersion, b?: SchemaVersion) => a.id === b?.id && isSameText(a, b)
+const isSame = (a: SchemaVersion, b?: SchemaVersion) => a.id === b?.id && isSameSchemaText(a, b)
 const indexByVersion = (all: readonly SchemaVersion[]) => new Map(all.map((each) => [toVersionKey(each), each]))
 /** Returns the key of the version to which a reference of `parent` points. */
 const toReferredKey = (parent: SchemaVersion, { subject, version }: SchemaReference): string =>
@@ -177,7 +178,7 @@ const relocateVersions = (
       0,
     )
     return versions.map((from, index) => {
-      const twin = restored.find((each) => each.subject === subject && !each.deleted && isSameText(each, from))
+      const twin = restored.find((each) => each.subject === subject && !each.deleted && isSameSchemaText(each, from))
       const id = newIds.get(toIdKey(from)) ?? from.id
       if (twin !== undefined && (id !== from.id || id === twin.id)) return { from, to: twin, twin }
       return {
@@ -213,7 +214,7 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
   const newcomers = live.filter((each) => !isOwnSubject(each) && !isSame(each, savedByVersion.get(toVersionKey(each))))
   const clashes = newcomers.flatMap((each): readonly SchemaClash[] =>
     (savedById.get(toIdKey(each)) ?? [])
-      .filter((old) => !isSameText(old, each))
+      .filter((old) => !isSameSchemaText(old, each))
       .map((old) => ({ saved: old, live: each })),
   )
   const lacking = saved.filter((each) => {
@@ -224,7 +225,8 @@ const compareVersions = (live: readonly SchemaVersion[], saved: readonly SchemaV
   return { newcomers, clashes, lacking, obsolete }
 }
 
-interface MergeOptions {
+export interface MergeOptions {
+  readonly flavour?: RegistryFlavour | undefined
   /** The highest id that records use without a schema. */
   readonly highestLost?: number
   /** Gives a clashing id its saved meaning back. Otherwise such versions and their referrers are `withheld`. */
@@ -238,9 +240,12 @@ interface MergeOptions {
 export const planSchemaMerge = (
   liveRecords: readonly SchemaRecord[],
   savedRecords: readonly SchemaRecord[],
-  { highestLost = 0, savedWins = false, isCurrent = false, earlier = NO_EARLIER_IDS }: MergeOptions = {},
+  { flavour, highestLost = 0, savedWins = false, isCurrent = false, earlier = NO_EARLIER_IDS }: MergeOptions = {},
 ) => {
-  const [liveState, savedState] = [new SchemasTopicState(liveRecords), new SchemasTopicState(savedRecords)]
+  const [liveState, savedState] = [
+    new SchemasTopicState(liveRecords, flavour),
+    new SchemasTopicState(savedRecords, flavour),
+  ]
   const live = liveState.toSchemaSet().versions
   const saved = savedState.toSchemaSet().versions.filter((each) => !isOwnSubject(each))
 

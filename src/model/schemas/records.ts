@@ -147,6 +147,18 @@ export const toCompatibilityLevels = (configs: ReadonlyMap<string, SubjectConfig
     ),
   )
 
+/** An id that Karapace's topic gives to several schemas. */
+export interface RepeatedId {
+  /** The versions of the schema that had the id first, and those of all others. */
+  readonly first: readonly SchemaVersion[]
+  readonly later: readonly SchemaVersion[]
+  /** The schema that clients get for the id. Its version may be deleted. */
+  readonly served: SchemaVersion
+}
+
+export const isSameSchemaText = (a: SchemaVersion, b: SchemaVersion): boolean =>
+  a.schema === b.schema || digestSchema(a) === digestSchema(b)
+
 /** Replays the records of `_schemas` one by one, as a registry does, and holds the resulting state. */
 export class SchemasTopicState {
   readonly #versions = new Map<string, Map<number, SchemaVersion>>()
@@ -154,7 +166,7 @@ export class SchemasTopicState {
   readonly #history = new Map<string, SchemaVersion[]>()
   readonly #modes = new Map<string, string>()
   readonly configs = new Map<string, SubjectConfig>()
-  /** Versions with a tombstone, by `toVersionKey`. */
+  /** Versions with a tombstone, and those that have given up a repeated id, by `toVersionKey`. */
   readonly removed = new Set<string>()
 
   readonly #flavour: RegistryFlavour
@@ -196,13 +208,29 @@ export class SchemasTopicState {
     return history?.findLast(({ subject, version, id }) => this.#versions.get(subject)?.get(version)?.id === id)
   }
 
+  /** Lists the ids for which clients get another schema than a version with that id has, unless it is deleted. */
+  listRepeatedIds(): readonly RepeatedId[] {
+    return [...this.#history.values()].flatMap((history) => {
+      const served = history.at(-1)
+      if (this.#flavour !== 'karapace' || served === undefined) return []
+      const versions = unique(
+        history.flatMap(({ subject, version }) => this.#versions.get(subject)?.get(version) ?? []),
+      ).filter(({ id }) => id === served.id)
+      const live = versions.filter(({ deleted }) => !deleted)
+      const [owner] = live
+      if (owner === undefined || live.every((each) => isSameSchemaText(each, served))) return []
+      const first = versions.filter((each) => isSameSchemaText(each, owner))
+      return [{ first, later: versions.filter((each) => !first.includes(each)), served }]
+    })
+  }
+
   /**
    * Confluent's registry ignores a record whose id has another schema (KafkaStoreMessageHandler.validateUpdate). Another
    * spelling of the same schema counts here, because the flavour may be unknown, and a replay must not drop its version.
    */
   #isIdTaken(next: SchemaVersion): boolean {
     const owner = this.#flavour === 'karapace' ? undefined : this.findServed(toIdKey(next))
-    return owner !== undefined && owner.schema !== next.schema && digestSchema(owner) !== digestSchema(next)
+    return owner !== undefined && !isSameSchemaText(owner, next)
   }
 
   #applySchema(subject: string, version: number, value: SchemaRecordJson | null): void {
@@ -213,6 +241,14 @@ export class SchemasTopicState {
     } else {
       const registered = toSchemaVersion(value)
       if (this.#isIdTaken(registered)) return
+      const old = versions.get(version)
+      if (
+        this.#flavour === 'karapace' &&
+        old !== undefined &&
+        old.id !== registered.id &&
+        isSameSchemaText(old, registered)
+      )
+        this.removed.add(toVersionKey(old))
       versions.set(version, registered)
       pushToGroup(this.#history, toIdKey(registered), registered)
     }
@@ -265,7 +301,15 @@ export const findHighestId = (
     .reduce((highest, { id }) => Math.max(highest, id), 0)
 
 /** The contents of a topic with these records, without kdr's own subjects. */
-export const replaySchemaRecords = (records: readonly SchemaRecord[]) => {
-  const state = new SchemasTopicState(records.filter((record) => !isOwnSubject(parseSchemaRecord(record))))
-  return { ...state.toSchemaSet(), removed: [...state.removed] }
+export const replaySchemaRecords = (records: readonly SchemaRecord[], flavour?: RegistryFlavour) => {
+  const state = new SchemasTopicState(
+    records.filter((record) => !isOwnSubject(parseSchemaRecord(record))),
+    flavour,
+  )
+  const repeatedIds = state.listRepeatedIds().map(({ first, later, served }) => ({
+    id: served.id,
+    versions: unique([...first, ...later, served].map(toVersionKey)),
+    served: toVersionKey(served),
+  }))
+  return { ...state.toSchemaSet(), removed: [...state.removed], ...(repeatedIds.length > 0 && { repeatedIds }) }
 }

@@ -53,7 +53,7 @@ export const moveSchemas = (move: PairMove, readSettings: SourceSettingsReader) 
       // This read only tests whether kdr may read the registry's topic. If it may not, skip the copy rather than delay
       // the switch. The check after the switch reports the missing permission.
       const live = saved && (await readSchemaRecords(world, topic, signal).catch(onCode(null, TOPIC_DENIED_CODE)))
-      return saved && live && { ...saved, isCurrent: isPlanned }
+      return saved && live && { ...saved, flavour: getRegistryView(now)?.flavour, isCurrent: isPlanned }
     },
   })
 

@@ -24,6 +24,7 @@ import { listLostUses } from '../../judgement/schema-ids.ts'
 import {
   applySoftDeletes,
   describeDifferingLists,
+  describeRepeatedIds,
   diagnoseRegistry,
   findSignOfTopicLoss,
   getRegistryView,
@@ -44,6 +45,8 @@ import {
   describeSchemaVersion,
   GLOBAL_SUBJECT,
   getSubjectContext,
+  hasRepeatedId,
+  type RegistryFlavour,
   type RegistryView,
   type SchemaKey,
   type SchemaManifest,
@@ -132,8 +135,15 @@ export const loadManifestRecords = async (
 ) => {
   const topic = loss.value().topic ?? getRegistryView(await world.survey())?.topic
   if (topic === undefined) throw new UndecidedError('check-registry')
-  const records = manifest === null ? [] : listManifestRecords(await reloadSchemaManifest(world, manifest))
-  return { topic, records, highestLostId: loss.value().highestLostId }
+  const saved = manifest && (await reloadSchemaManifest(world, manifest))
+  // While no instance runs, only the export can show that the registry is Karapace.
+  const flavour = hasRepeatedId(saved?.versions.map(toSchemaKey) ?? []) ? 'karapace' : loss.value().flavour
+  return {
+    topic,
+    records: saved === null ? [] : listManifestRecords(saved),
+    flavour,
+    highestLostId: loss.value().highestLostId,
+  }
 }
 
 /** Returns the survey as it will be when the topic has the manifest's schemas, and the instances have read them. */
@@ -395,6 +405,7 @@ export interface SchemaLoss {
   readonly how: 'none' | 'replay' | 'import'
   /** The registry's topic. It is null in the journals of older versions. */
   readonly topic: string | null
+  readonly flavour: RegistryFlavour
   readonly lost: number
   /** The highest id that only the configured backup has, and that a replay must skip. It is 0 if there is none. */
   readonly highestLostId: number
@@ -410,11 +421,13 @@ const resolveSchemaLoss = async (
   const now = await world.survey()
   const view = getRegistryView(now)
   if (view === null) return { unknown: 'the registry could not be read' }
+  const { flavour = 'confluent' } = view
   if (needsNewSchemasTopic(now))
     return {
       target: {
         how: 'replay',
         topic: view.topic,
+        flavour,
         lost: expected.length,
         highestLostId: 0,
         because: `${view.topic} must be created again`,
@@ -425,7 +438,7 @@ const resolveSchemaLoss = async (
   const { keys, modes, isDenied } = view.stored.value
   const missing = subtractSchemas(expected, keys)
   const toLoss = (how: SchemaLoss['how'], because: string, highestLostId = 0) => ({
-    target: { how, topic: view.topic, lost: missing.length, highestLostId, because },
+    target: { how, topic: view.topic, flavour, lost: missing.length, highestLostId, because },
   })
   const nothingMissing = `${view.topic} has all ${expected.length} expected schemas`
   const isImporting = modes[GLOBAL_SUBJECT] === 'IMPORT' || isLeftInImportMode(view)
@@ -438,6 +451,8 @@ const resolveSchemaLoss = async (
     const lostId = mayAppend ? await findUnreservedBackupId(world, now, view.topic, compare) : 0
     if (unreserved !== null || lostId > 0)
       return toLoss('replay', unreserved ?? `the backup has schema ids that ${view.topic} has lost`, lostId)
+    const repeatedIds = describeRepeatedIds(view)
+    if (repeatedIds !== null && mayAppend) return toLoss('replay', repeatedIds)
     if (expected.length > 0) return toLoss('none', nothingMissing)
     return toLoss(
       'none',
@@ -481,7 +496,7 @@ export const checkSchemaLoss = (incident: RegistryDecision, compare: StoreCompar
     why: 'kdr restores only schemas that are proven to be lost. Otherwise one id could mean two schemas.',
     aspects: ['members', 'registry', 'schemas'],
     budget: { expected: seconds(3) },
-    migrate: (journalled) => ({ topic: null, highestLostId: 0, ...journalled }),
+    migrate: (journalled) => ({ topic: null, flavour: 'confluent', highestLostId: 0, ...journalled }),
     resolve: (world) => resolveSchemaLoss(world, incident, compare),
     summary: ({ because }) => because,
   })

@@ -2,7 +2,8 @@
 // lacks. Running instances read them at once. Recoveries, restores and failovers all use `replaySchemas`, which has
 // three steps:
 // 1. Append the missing records, and raise the id counter above every id in use.
-// 2. Look for "clashes": ids that mean one schema in the saved records, and another in the registry.
+// 2. Look for "clashes": ids that mean one schema in the saved records, and another in the registry. In Karapace, both
+//    meanings may be in the registry's own topic.
 // 3. Give those ids their old meaning back, if the operator accepts that records written with the new meaning will no
 //    longer decode.
 import { compact, omitUndefined } from '../../collections.ts'
@@ -14,11 +15,11 @@ import {
   listClashingIds,
   listLostUses,
   listReusedIds,
+  toAmbiguousIdKey,
 } from '../../judgement/schema-ids.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
+import { describeSchemaVersion, type RegistryFlavour, type SchemaKey, toIdKey } from '../../model/schema-registry.ts'
 import { type EarlierSchemaIds, NO_EARLIER_IDS } from '../../model/schemas/given-ids.ts'
-import { planSchemaMerge } from '../../model/schemas/merge.ts'
 import {
   findHighestId,
   replaySchemaRecords,
@@ -26,6 +27,7 @@ import {
   SchemasTopicState,
   toSchemaKey,
 } from '../../model/schemas/records.ts'
+import { planMergeWithRepeatedIds } from '../../model/schemas/repeated-ids.ts'
 import type { Survey } from '../../model/survey.ts'
 import { shortfall } from '../../model/verdict.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
@@ -39,6 +41,7 @@ interface SavedSchemas {
   /** The registry's topic. */
   readonly topic: string
   readonly records: readonly SchemaRecord[]
+  readonly flavour?: RegistryFlavour | undefined
   /** Set if no schema can have been registered after these. */
   readonly isCurrent?: boolean
   /** The highest id of a lost schema that these records lack, if one is known. */
@@ -83,10 +86,10 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
   ) => {
     const source = await load(world, signal)
     if (source === null) return null
-    const { topic, records, isCurrent = false, highestLostId = 0 } = source
+    const { topic, records, flavour, isCurrent = false, highestLostId = 0 } = source
     const liveRecords = await readSchemaRecords(world, topic, signal)
-    const saved = replaySchemaRecords(records).versions
-    const versions = [...saved, ...replaySchemaRecords(liveRecords).versions]
+    const saved = replaySchemaRecords(records, flavour).versions
+    const versions = [...saved, ...replaySchemaRecords(liveRecords, flavour).versions]
 
     // `sample.uses` has the schema ids that real records use. An id without a schema in `versions` is lost.
     const sampleDeadline = world.clock.monotonic() + sampleTimeout
@@ -95,8 +98,14 @@ const createComparer = ({ load, sampleTimeout = Infinity }: SchemaReplaySpec) =>
     const isIncomplete = sample.isCutShort || sample.unread.some(({ hasSubject }) => hasSubject)
     const assumedLostId = isIncomplete ? findHighestId(versions) + 1 : 0
     const highestLost = Math.max(highestLostId, assumedLostId, findHighestId(listLostUses(sample.uses, versions)))
-    const merge = planSchemaMerge(liveRecords, records, { highestLost, savedWins, isCurrent, earlier })
-    return { ...merge, ...sample, isIncomplete, topic, live: liveRecords, saved }
+    const merge = planMergeWithRepeatedIds(liveRecords, records, {
+      flavour,
+      highestLost,
+      savedWins,
+      isCurrent,
+      earlier,
+    })
+    return { ...merge, ...sample, isIncomplete, topic, live: liveRecords, saved, versions }
   }
 }
 
@@ -205,7 +214,12 @@ const findClashes = (compare: SchemaComparer): Decision<SchemaClashes> =>
     resolve: async (world) => {
       const merge = await compare(world, false)
       if (merge === null) return { target: { clashing: [], reused: [], withheld: [], lacking: 0, partitions: [] } }
-      const clashing = listClashingIds(merge.clashes, merge.uses, new Set(merge.topics.map(({ name }) => name)))
+      const clashing = listClashingIds(
+        merge.clashes,
+        merge.uses,
+        new Set(merge.topics.map(({ name }) => name)),
+        merge.versions,
+      )
       const affected = new Set([merge.topic, ...clashing.flatMap(({ topics }) => topics)])
       const partitions = merge.topics
         .filter(({ name }) => affected.has(name))
@@ -248,10 +262,10 @@ const overwriteClashes = (
     budget: REPLAY_BUDGET,
     guards,
     resolve: async (world) => {
-      const listedIds = new Set(found.value().clashing.map(({ id }) => id))
+      const listedIds = new Set(found.value().clashing.map(toAmbiguousIdKey))
       const clashes = listedIds.size === 0 ? [] : ((await compare(world, false))?.clashes ?? [])
       if (clashes.length === 0) return { nothing: 'no saved id has another meaning' }
-      if (clashes.every(({ live }) => listedIds.has(live.id))) return { target: found.value() }
+      if (clashes.every(({ live }) => listedIds.has(toIdKey(live)))) return { target: found.value() }
       return { blocked: 'more ids have got a second meaning since kdr listed them: start a new run' }
     },
     preview: ({ clashing }) => ({

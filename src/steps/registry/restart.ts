@@ -31,6 +31,7 @@ import {
 } from '../../judgement/guards/registry.ts'
 import { describeServingInstances } from '../../judgement/registry-health.ts'
 import {
+  adviseOnDuplicateUrls,
   findDependencyProblem,
   findRegistryLeaderProblem,
   findRestartDoubt,
@@ -95,10 +96,6 @@ export const checkRegistryDependencies = ({ manifest }: RegistryDecision): Step 
     summary: () => REGISTRY_DEPENDENCIES,
   })
 
-const DUPLICATE_URL_FIX =
-  'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners ' +
-  '(SCHEMA_REGISTRY_LISTENERS), then restart them'
-
 /**
  * Whether the advertised URLs cannot be read because the registry's group is rebalancing. That may never end: instances
  * with the same URL cause one rebalance after another.
@@ -131,7 +128,7 @@ export const checkAdvertisedUrls = (): Step =>
         blocked:
           `more than one instance advertises ${duplicate}: ` +
           'these instances cannot elect a leader, and a restart does not help',
-        hint: DUPLICATE_URL_FIX,
+        hint: adviseOnDuplicateUrls(now),
       }
     },
     preview: ({ urls }) => `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`,
@@ -150,7 +147,7 @@ export const checkAdvertisedUrls = (): Step =>
         : {
             state: 'under-way',
             detail,
-            fatalReason: `more than one instance advertises ${duplicate}: ${DUPLICATE_URL_FIX}`,
+            fatalReason: `more than one instance advertises ${duplicate}: ${adviseOnDuplicateUrls(now)}`,
           }
     },
   })

@@ -65,7 +65,8 @@ export const restoreSchemas = (restore: RestoreContext, memory: Decision<Registr
 
     // A dry run has not really loaded the registry's topic, so there is nothing to compare the schemas with.
     if (isLoaded && (await world.survey([])).contents.by === PROJECTED_SOURCE) return null
-    return { topic, records: await addSavedMemory(world, records, memory.valueOrNull(), signal) }
+    const flavour = getRegistryView(await world.survey([]))?.flavour
+    return { topic, flavour, records: await addSavedMemory(world, records, memory.valueOrNull(), signal) }
   }
   return replaySchemas({
     id: 'restore-schemas',

@@ -223,6 +223,12 @@ describe('a setting that leaves the registry without a usable leader', () => {
     ['leader.eligibility', forbidLeading, /^no instance may lead/],
   ] as const
 
+  it("is named in Karapace's own terms", async () => {
+    const simulation = await openWithSchemas({ registryFlavour: 'karapace' })
+    editGroup(simulation, advertiseWrongly)
+    expect(spellCommands((await diagnose(simulation)).instead)).toMatch(/^set advertised_hostname .* advertised_port/)
+  })
+
   it.each(SETTINGS)('is named, and nothing restarts: %s', async (setting, edit, reason) => {
     const simulation = await openWithSchemas()
     editGroup(simulation, edit)

@@ -5,12 +5,18 @@
 
 import { createReceipt } from '../../engine/step.ts'
 import { checkRegistryHealth } from '../../judgement/registry-health.ts'
-import { findDependencyProblem, listLeaderFirst, REGISTRY_STARTUP_MS } from '../../judgement/schema-registry.ts'
+import {
+  findDependencyProblem,
+  getRegistryView,
+  listLeaderFirst,
+  REGISTRY_STARTUP_MS,
+} from '../../judgement/schema-registry.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteTest } from '../../model/write-test.ts'
 import { testWrites } from '../checks/write-test.ts'
 import { probeSchemaRegistry } from '../registry/probe.ts'
+import type { SavedSchemasLoader } from '../registry/replay.ts'
 import { reportRegistryState } from '../registry/report-state.ts'
 import { saveRegistryMemory } from '../registry/save-memory.ts'
 import type { RestoreContext } from '../restore/context.ts'
@@ -33,7 +39,15 @@ export const planRegistryRebuild = (
     applications
       .value()
       .applications.flatMap(({ name, role, count }) => (role === 'schema-registry' && count === null ? name : []))
-  const memory = saveRegistryMemory(loadBackupSchemas(restore), isRestarted)
+  // If the backup lacks the registry's topic, the memory of an instance has the only copy of every schema.
+  const loadOrEmpty: SavedSchemasLoader = async (world, signal) => {
+    const backup = await loadBackupSchemas(restore)(world, signal)
+    const topic = getRegistryView(await world.survey([]))?.topic
+    return backup ?? (topic === undefined ? null : { topic, records: [] })
+  }
+  const memory = saveRegistryMemory(loadOrEmpty, isRestarted)
+  const loadBase: SavedSchemasLoader = (world, signal) =>
+    (memory.valueOrNull()?.exportPath ? loadOrEmpty : loadBackupSchemas(restore))(world, signal)
   // A registry that has just started may take no write for longer than after an ordinary election.
   const retryFor = REGISTRY_STARTUP_MS
 
@@ -55,7 +69,7 @@ export const planRegistryRebuild = (
   return {
     memory,
     start: [
-      ...restoreSchemas(restore, memory),
+      ...restoreSchemas(restore, memory, loadBase),
       startApplications('schema-registry', applications, healthUrls),
       probeSchemaRegistry(null, {
         skipReason: () => (isRestarted() ? null : 'kdr has started no Schema Registry'),

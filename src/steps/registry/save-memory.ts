@@ -14,6 +14,7 @@ import {
   mayInstanceRun,
   nameInstances,
 } from '../../judgement/schema-registry.ts'
+import { explainUnread, hasFacts } from '../../model/facts.ts'
 import { isKnownTrue, isUnknownBecause, listKnownValues, valueForDisplay } from '../../model/known.ts'
 import { describeSchemaVersion, type RegistryView, type SchemaKey, toVersionKey } from '../../model/schema-registry.ts'
 import { planSchemaMerge } from '../../model/schemas/merge.ts'
@@ -79,7 +80,9 @@ const resolveMemory = async (
   stopsRegistry: boolean,
 ): Promise<StepResolution<RegistryMemory>> => {
   const inherited = { ...(findEarlierMemory(world) ?? NO_MEMORY), unread: [] }
-  const first = getRegistryView(await world.survey(['members', 'registry'], ({ registry }) => [registry]))
+  const before = await world.survey(['members', 'registry'], ({ registry }) => [registry])
+  if (stopsRegistry && !hasFacts(before, 'registry')) return explainUnread(before, 'registry')
+  const first = getRegistryView(before)
   if (first === null || first.standalone || !first.instances.some(mayInstanceRun)) return { target: inherited }
   const backup = await loadBackup(world, world.clock.deadline(hours(1)))
   if (backup === null) return { target: inherited }
@@ -95,7 +98,7 @@ const resolveMemory = async (
     survivors: nameInstances(running.filter(({ held }) => held.known)),
     unread: nameInstances(unread),
   }
-  // An instance that answers can still give up its schemas, so kdr does not stop it without them.
+  // The schemas of an instance that answers can still be saved, so kdr does not stop it without them.
   const refuse = (why: string) => ({
     unknown: `the Schema Registry may have the last copy of some schemas in its memory, and kdr could not save them: ${why}`,
     hint: 'repair that, and try again. To give up the schemas that are newer than the backup, stop the registry first',

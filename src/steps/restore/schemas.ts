@@ -56,9 +56,13 @@ export const loadBackupSchemas =
  * Returns the steps that add the missing schemas of the backup, and those that kdr has saved from `memory`. They must come after the verification of the loaded topics, because
  * they may append to the registry's topic, whose end offset would then differ from the plan.
  */
-export const restoreSchemas = (restore: RestoreContext, memory: Decision<RegistryMemory>): readonly Step[] => {
+export const restoreSchemas = (
+  restore: RestoreContext,
+  memory: Decision<RegistryMemory>,
+  loadBackup = loadBackupSchemas(restore),
+): readonly Step[] => {
   const load: SavedSchemasLoader = async (world, signal) => {
-    const backup = await loadBackupSchemas(restore)(world, signal)
+    const backup = await loadBackup(world, signal)
     if (backup === null) return null
     const { topic, records } = backup
     const isLoaded = restore.plan.value().topics.some(({ target }) => target === topic)

@@ -28,18 +28,21 @@ const register = async ({ write, ports }: Simulation, subject: string, type: str
 }
 
 /** Backs up one schema, and registers a second one afterwards. */
-const openWithNewerSchema = async (registries = 1) => {
-  const simulation = await openSourceCluster({ registries, applications: [{ name: 'billing', topic: 'bills' }] })
+const openWithNewerSchema = async (excluded: readonly string[]) => {
+  const simulation = await openSourceCluster({ registries: 1, applications: [{ name: 'billing', topic: 'bills' }] })
   await register(simulation, 'orders-value', 'int')
   const store = createMemoryStore()
-  const name = await backUpSimulation(simulation, store)
+  const name = await backUpSimulation(simulation, store, 'full', [], null, null, excluded)
   await register(simulation, 'refunds-value', 'long')
   return { simulation, store, name, before: {} }
 }
 
 /** The registry outlives the cluster. If it is `outside`, the platform does not list it as an application. */
-const loseClusterOnly = async (where: 'platform' | 'outside', registries = 1): Promise<CompleteLossSetup> => {
-  const loss = await openWithNewerSchema(registries)
+const loseClusterOnly = async (
+  where: 'platform' | 'outside',
+  excluded: readonly string[] = [],
+): Promise<CompleteLossSetup> => {
+  const loss = await openWithNewerSchema(excluded)
   const { state, clock } = loss.simulation
   if (where === 'outside') Object.assign(state, { applications: state.applications.slice(1) })
   const { nodes } = state
@@ -71,15 +74,18 @@ const stopCleanly = ({ state }: Simulation, at: number) => {
 }
 
 describe('a registry that has outlived the cluster', () => {
-  it('keeps its newer schemas with their ids, although kdr restarts it', async () => {
-    const loss = await loseClusterOnly('platform')
-    expect(await rehearse(compose(loss).deps)).toMatchObject({ exit: 'ok' })
-    const result = await executeRun(compose(loss).deps)
-    expect(result.exit, result.why).toBe('ok')
-    const served = await readSchemaVersions(loss.simulation.ports.registry, URL, NO_ABORT)
-    expect(served.map(describeSchemaVersion)).toEqual(ALL_SCHEMAS)
-    expect(listToDo(result).join()).not.toContain('Schema Registry')
-  })
+  it.each([[[]], [['_schemas']]])(
+    'keeps its schemas with their ids, although kdr restarts it (not in the backup: %j)',
+    async (excluded) => {
+      const loss = await loseClusterOnly('platform', excluded)
+      expect(await rehearse(compose(loss).deps)).toMatchObject({ exit: 'ok' })
+      const result = await executeRun(compose(loss).deps)
+      expect(result.exit, result.why).toBe('ok')
+      const served = await readSchemaVersions(loss.simulation.ports.registry, URL, NO_ABORT)
+      expect(served.map(describeSchemaVersion)).toEqual(ALL_SCHEMAS)
+      expect(listToDo(result).join()).not.toContain('Schema Registry')
+    },
+  )
 
   it.each(['resume', 'new run'])('keeps them through a %s after kdr has stopped it', async (how) => {
     const loss = await loseClusterOnly('platform')

@@ -73,9 +73,15 @@ export const MAX_INSTANT: Instant = 8_640_000_000_000_000
 export const formatInstant = (at: Instant): string =>
   new Date(Math.max(-MAX_INSTANT, Math.min(MAX_INSTANT, at))).toISOString()
 
-/** Formats an instant, or its RFC 3339 text, as `2026-11-23 03:15:00Z`. */
+/** Formats an instant, or its RFC 3339 text, as `2026-11-23 03:15:00 UTC`. */
 export const formatUtcTime = (at: Instant | string): string =>
-  (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')
+  (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/(?:\.\d+)?Z$/, ' UTC')
+
+/** Like `formatUtcTime`, but keeps the milliseconds if there are any, as a limit for records needs them. */
+export const formatExactUtcTime = (at: Instant): string =>
+  formatInstant(at)
+    .replace('T', ' ')
+    .replace(/(?:\.000)?Z$/, ' UTC')
 
 /** The instant of an RFC 3339 text; NaN when it is not one. */
 export const parseInstant = (text: string): Instant => Date.parse(text)

@@ -3,6 +3,7 @@
 import { Command, Option } from 'commander'
 import type { Flag, FlagTable } from './flags.ts'
 import type { CommandModule, CommandSpec } from './invocation.ts'
+import { parseTimeFlag, TIME_HELP } from './typed-times.ts'
 
 type ModuleLoader = () => Promise<CommandModule>
 
@@ -59,6 +60,10 @@ const applySpec = (
   }
   if (flagsInHelp !== undefined) limitFlagsInHelp(command, flagsInHelp)
   if (moreHelp !== undefined) command.addHelpText('after', moreHelp)
+  const showsTimeFlag = Object.values(flags)
+    .map(toFlag)
+    .some(({ parse, hidden }) => parse === parseTimeFlag && !hidden)
+  if (showsTimeFlag && flagsInHelp === undefined) command.addHelpText('after', TIME_HELP)
   return addFlags(command, flags).addHelpText(
     'after',
     `\nExamples:\n${examples.map((line) => `  $ ${line}`).join('\n')}\n\nExit codes: kdr help exit-codes`,

@@ -6,6 +6,7 @@ import { advise, kdr, type Message } from '../model/advice.ts'
 import { OWN_STEP_ANSWERS, type OwnStepAnswer } from '../model/own-steps.ts'
 import { hours, parseDuration, seconds } from '../units.ts'
 import type { OutputFormat } from './terminal.ts'
+import { parseTimeFlag } from './typed-times.ts'
 
 export interface Flag {
   readonly help: string
@@ -94,12 +95,6 @@ export const parseBrokerIdFlag = createIntegerParser(
   'A broker id is a whole number, as in its meta.properties.',
 )
 
-export const parseTimeFlag = (value: string): number => {
-  const at = /^\d{4}-\d{2}-\d{2}(T.*)?$/.test(value) ? Date.parse(value) : Number.NaN
-  if (Number.isNaN(at)) throw new InvalidArgumentError('Write a time as 2026-11-23T03:15:00Z.')
-  return at
-}
-
 /** Parses the number of seconds between two polls. */
 export const parseIntervalFlag = (value: string): number => {
   const length = (parseDuration(/^[\d.]+$/.test(value) ? `${value}s` : value) ?? 0) / 1000
@@ -180,7 +175,7 @@ export const STORE_FLAG = {
 
 export const STORE_AS_OF_FLAG = {
   '--store-as-of <time>': {
-    help: 'read a bucket with versioning as it was at this time, before its backups were deleted',
+    help: 'read a bucket with versioning as it was before its backups were deleted, as 2026-11-23T03:15:00Z',
     parse: parseTimeFlag,
   },
 } as const

@@ -9,7 +9,7 @@ import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { type Invocation, readRequestedCluster } from './invocation.ts'
 import { surviveLateTimeouts } from './late-timeouts.ts'
-import { wrapText } from './output/text.ts'
+import { formatTimeNotes, wrapText } from './output/text.ts'
 import { type Interruption, listenForSignals, signalError, surviveHangUp } from './signals.ts'
 import {
   flushOutput,
@@ -24,6 +24,7 @@ import {
   type Terminal,
 } from './terminal.ts'
 import { buildCommandTree } from './tree.ts'
+import { joinTimeWords, resolveTimeFlags } from './typed-times.ts'
 import { toUsageError } from './usage-errors.ts'
 
 const isOutputFormat = (word: unknown): word is OutputFormat => OUTPUT_FORMATS.some((format) => format === word)
@@ -85,7 +86,7 @@ export const start = async (
   host: NodeJS.Process = process,
   wiring: Pick<Invocation, 'composeWorld'> = {},
 ): Promise<void> => {
-  const argv = typed.map(toOwnSpelling)
+  const argv = joinTimeWords(typed.map(toOwnSpelling))
   let exitCode = 0
   /** The terminal is opened when a command runs or an error is printed. */
   let terminal = null as Terminal | null
@@ -110,8 +111,14 @@ export const start = async (
     surviveHangUp(host, terminal.interactive)
     onThreadFailure((text) => terminal?.err(`warning: ${text}`))
 
+    const { words, notes } = resolveTimeFlags(argv.slice(2), options)
+    terminal.timeNotes = notes
+    // A dry run shows the notes with its plan.
+    const hasPlan = 'dryRun' in options && terminal.format === 'text'
+    for (const line of hasPlan || terminal.quiet ? [] : formatTimeNotes(terminal)) terminal.err(line)
+
     const args = command.processedArgs.map(joinArgument)
-    const invocation = { argv: argv.slice(2), args, options, globals, terminal, env: host.env, interruption, program }
+    const invocation = { argv: words, args, options, globals, terminal, env: host.env, interruption, program }
     // These paths appear in the commands that kdr suggests, so they must never be hidden as secrets.
     registerPublicNames(Object.values(pick(options, ['config', 'deployment'])).flat())
     // kdr adds these flags to every command that it suggests.

@@ -166,6 +166,8 @@ export interface Terminal {
    * every command that it suggests.
    */
   selection?: CommandSelection | undefined
+  /** Says, by flag, which moments kdr has understood. Each question and the plan of a dry run repeat these notes. */
+  timeNotes?: ReadonlyMap<string, string>
   /** Prints lines of a result to stdout. A line break inside a line is shown as a blank. */
   out(...lines: readonly Message[]): void
   /**

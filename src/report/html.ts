@@ -1,6 +1,7 @@
 // Renders the report of `kdr runs report`, a page of lessons learned, as one HTML file. The file loads nothing and runs
 // nothing: its content security policy forbids both, whatever a journal says.
 import { escapeHtml } from '../model/escaping.ts'
+import { formatUtcTime } from '../units.ts'
 import {
   capitalizeSentence,
   formatElapsed,
@@ -9,7 +10,7 @@ import {
   hasObjectives,
   hasRunSucceeded,
 } from './journal-summary.ts'
-import { buildReportBlocks, formatReportTitle, formatUtcTimestamp, type ReportBlock, type ReportTable } from './page.ts'
+import { buildReportBlocks, formatReportTitle, type ReportBlock, type ReportTable } from './page.ts'
 import { formatSpans, type IncidentReport, listTimedParts, type PhaseTime, type ReportSample } from './report-data.ts'
 import {
   findPeakSample,
@@ -394,7 +395,7 @@ export const renderHtmlReport = (report: IncidentReport): string => {
   // The first block is the summary, which gets a box in the colour of the outcome.
   const [summary, ...blocks] = buildReportBlocks(report)
   const title = formatReportTitle(report)
-  const started = report.startedAt === null ? '' : `, ${formatUtcTimestamp(report.startedAt)}`
+  const started = report.startedAt === null ? '' : `, ${formatUtcTime(report.startedAt)}`
   const subtitle = `${report.cluster ?? 'unknown cluster'}${started}`
   const policy = html`<meta http-equiv="Content-Security-Policy" content="${CONTENT_SECURITY_POLICY}">`
   const page = html`<html lang="en"><head><meta charset="utf-8">${policy}

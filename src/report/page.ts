@@ -4,7 +4,7 @@ import { compact, unique } from '../collections.ts'
 import { type AchievedObjectives, STATISTIC_FIGURES } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { formatAcksLimit } from '../model/loss.ts'
-import { plural } from '../units.ts'
+import { formatUtcTime, plural } from '../units.ts'
 import {
   capitalizeSentence,
   formatElapsed,
@@ -51,9 +51,6 @@ export type ReportBlock =
   | { readonly kind: 'blank'; readonly question: string }
 
 const buildHeading = (level: 2 | 3, text: string): ReportBlock => ({ kind: 'heading', level, text })
-
-/** Formats a time, for example as `2026-12-24 03:20:05 UTC`. */
-export const formatUtcTimestamp = (at: string): string => `${at.slice(0, 10)} ${at.slice(11, 19)} UTC`
 
 /** Formats a time. The date is left out on the day when the run began. */
 const formatTimeOfDay = (at: string, { startedAt }: IncidentReport): string =>
@@ -110,18 +107,18 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
     `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`,
   ]
   if (startedAt !== null && !hasObjectives(report.kind))
-    return [cluster, ['Started', formatUtcTimestamp(startedAt)], ['Run', report.run]]
+    return [cluster, ['Started', formatUtcTime(startedAt)], ['Run', report.run]]
   return compact([
     report.cause.text !== null && ['What failed', report.cause.text],
     cluster,
     report.failedAt !== null && [
       report.mode === 'drill' ? 'Fault injected' : 'First node stopped',
-      `${formatUtcTimestamp(report.failedAt)}${mayHaveFailedEarlier(report) ? ' or earlier' : ''}`,
+      `${formatUtcTime(report.failedAt)}${mayHaveFailedEarlier(report) ? ' or earlier' : ''}`,
     ],
-    report.diedAt !== null && ['Cluster died', formatUtcTimestamp(report.diedAt)],
-    ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
-    ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
-    ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],
+    report.diedAt !== null && ['Cluster died', formatUtcTime(report.diedAt)],
+    ['First alert', detectedAt === null ? '' : formatUtcTime(detectedAt)],
+    ['Recovery started', startedAt === null ? 'not known' : formatUtcTime(startedAt)],
+    ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTime(resolvedAt)],
     stoppedAt !== null && [
       report.state === 'finished' ? 'Stopped at step' : 'Last seen at step',
       formatStepPosition(stoppedAt),

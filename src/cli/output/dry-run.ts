@@ -18,7 +18,7 @@ import { openLiveLine } from './progress.ts'
 import { formatPlan, MIN_PLAN_ROWS } from './question.ts'
 import type { RunRenderer } from './renderers.ts'
 import { formatGateSummary, type RunEventOfType, shortenRefusal } from './run-messages.ts'
-import { countScreenRows, printLines, type TextStyle, wrapText } from './text.ts'
+import { countScreenRows, formatTimeNotes, printLines, type TextStyle, wrapText } from './text.ts'
 
 type TaskEvent = Extract<RunEvent, { readonly key: string }>
 
@@ -260,7 +260,11 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle, assum
     return formatPlan({ terminal, style }, { ...plan, changes, revision: 1 }, limit, '-v').lines
   }
   const formatLastScreen: RunRenderer['formatLastScreen'] = (ending) => {
-    const above = [...impact, ...(needs.length > 0 ? [style.bold('Before a real run:'), ...needs] : [])]
+    const above = [
+      ...formatTimeNotes(terminal),
+      ...impact,
+      ...(needs.length > 0 ? [style.bold('Before a real run:'), ...needs] : []),
+    ]
     const taken = RESERVED_ROWS + countScreenRows([...above, ...ending].join('\n'), terminal.columns)
     const summary = [...above, ...formatFittedPlan(terminal.rows - taken)]
     return summary.length === 0 ? ending : ['', ...summary, ...ending]

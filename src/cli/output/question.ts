@@ -7,10 +7,10 @@ import type { ChangePlan, PlannedChange } from '../../engine/interaction.ts'
 import { formatFollowUp } from '../../model/verdict.ts'
 import { plural } from '../../units.ts'
 import type { Terminal } from '../terminal.ts'
-import { clipText, measureColumns, type TextStyle, wrapText } from './text.ts'
+import { clipText, formatTimeNotes, measureColumns, type TextStyle, wrapText } from './text.ts'
 
 export interface QuestionLayout {
-  readonly terminal: Pick<Terminal, 'columns' | 'rows' | 'unicode'> & Partial<Pick<Terminal, 'verbose'>>
+  readonly terminal: Pick<Terminal, 'columns' | 'rows' | 'unicode'> & Partial<Pick<Terminal, 'verbose' | 'timeNotes'>>
   readonly style: TextStyle
 }
 
@@ -106,6 +106,7 @@ export const formatChange = (
     ...(gate.loss === undefined ? [] : wrapText(gate.loss, terminal.columns).map(style.red)),
     ...wrapText(`${style.bold('Change:')} ${sentence}`, terminal.columns, '', '  '),
     ...details.flatMap((text) => wrapText(text, terminal.columns, '  ', '    ')),
+    ...formatTimeNotes(terminal, '  '),
   ]
 }
 

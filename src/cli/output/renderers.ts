@@ -83,6 +83,9 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
 /** The width for wrapping in a log. It is so large that lines are never wrapped, which keeps them easy to grep. */
 const LOG_LINE_COLUMNS = 10_000
 
+/** These blanks are as wide as the time before the other lines of a log. */
+const TIME_INDENT = ' '.repeat(9)
+
 const WAIT_CHECK_INTERVAL_MS: Millis = 1000
 
 /** The events that --quiet keeps. The start of a task prints nothing, but supplies the title for its failure. */
@@ -126,13 +129,15 @@ export const createLogRenderer = (
   const sink = (event: RunEvent): void => {
     if (quiet && !QUIET_EVENTS.has(event.type)) return
     waits.follow(event)
-    print(event.at, [...checklist.format(event), ...formatLogOnly(event)])
+    const lines = [...checklist.format(event), ...formatLogOnly(event)]
+    print(event.at, lines)
+    // The zone stands below the header. --quiet has none, so there it follows each failure.
+    if (quiet ? lines.length > 0 : event.type === 'run.started') terminal.err(`${TIME_INDENT}Times are in UTC.`)
     if (event.type === 'step.progress') printWait(Date.parse(event.at))
   }
 
   const note = (text: string): void => {
-    // The blanks are as wide as the time before the other lines.
-    if (!quiet) terminal.err(`         ${text}`)
+    if (!quiet) terminal.err(`${TIME_INDENT}${text}`)
   }
 
   return {

@@ -209,3 +209,10 @@ export const formatLabelledValues = (
 }
 
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')
+
+/** Formats the notes that say which moments the time flags of the command stand for. */
+export const formatTimeNotes = (
+  { timeNotes, columns }: Pick<Terminal, 'timeNotes' | 'columns'>,
+  indent = '',
+): readonly string[] =>
+  [...(timeNotes?.values() ?? [])].flatMap((note) => wrapText(note, columns, indent, `${indent}  `))

@@ -4,7 +4,7 @@ import { setMaxListeners } from 'node:events'
 import process from 'node:process'
 import { type ExitName, usageError } from '../../errors.ts'
 import type { Clock } from '../../ports/clock.ts'
-import { type Instant, type Millis, seconds } from '../../units.ts'
+import { formatInstant, type Instant, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import type { Terminal } from '../terminal.ts'
 import { countScreenRows, loadTextStyle, type TextStyle } from './text.ts'
@@ -96,9 +96,7 @@ const createViewPrinter = async <View>(
   if (terminal.format === 'text' && terminal.interactive && terminal.live) {
     const [style, draw] = [await loadTextStyle(terminal), openScreen(terminal, process)]
     return (view) => {
-      const head = style.dim(
-        `${new Date(at(view)).toLocaleTimeString('en-GB')}, every ${interval / 1000} s; press q to end`,
-      )
+      const head = style.dim(`${formatInstant(at(view)).slice(11, 19)} UTC, every ${interval / 1000} s; press q to end`)
       draw([head, ...screen(view, style)])
     }
   }

@@ -20,7 +20,7 @@ import {
   type TopicReport,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
-import { formatInstant, type Instant, plural } from '../../units.ts'
+import { formatExactUtcTime, formatUtcTime, type Instant, plural } from '../../units.ts'
 import type { CommonOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import type { AdviceLayout } from '../output/next.ts'
@@ -65,7 +65,7 @@ export const buildDataOptions = (
     )
   if (toTime !== null && toTime > Date.now())
     throw usageError(
-      `--to-time ${formatInstant(toTime)} is in the future`,
+      `--to-time ${formatExactUtcTime(toTime)} is in the future`,
       'a time without a zone is local; Z means UTC',
     )
 
@@ -126,7 +126,7 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
 }
 
 const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
-  ['as of', `${source.at}, from ${source.name}`],
+  ['as of', `${formatUtcTime(source.at)}, from ${source.name}`],
   ['offsets', joinWithLimit(offsets.map((at) => `${formatPartition(at)} ${at.offset} (was ${at.before ?? 'none'})`))],
 ]
 

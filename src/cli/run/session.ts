@@ -1,5 +1,6 @@
 // A session connects one run of the engine to the command line: to the screen, the questions, the JUnit report and the
 // operator's colleagues. It also prints the result.
+import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { compact, omitUndefined, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -9,6 +10,8 @@ import type { OwnStep } from '../../model/own-steps.ts'
 import type { RunOperator, RunSession } from '../../operations/ports.ts'
 import type { RunPlan } from '../../operations/requests.ts'
 import type { World } from '../../operations/world.ts'
+import type { RecoveryOptions } from '../../scenarios/shared/scenario.ts'
+import { formatInstant, type Instant } from '../../units.ts'
 import type { ApprovalOptions } from '../flags.ts'
 import type { Invocation } from '../invocation.ts'
 import { createDryRunRenderer } from '../output/dry-run.ts'
@@ -27,6 +30,7 @@ import {
 import { formatPlannedCalls, formatRunEnding, formatRunNext, type RunEventOfType } from '../output/run-messages.ts'
 import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
 import type { Terminal } from '../terminal.ts'
+import { describeTimeFlag, TIME_FLAGS } from '../typed-times.ts'
 import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
 import { inspectStateFolder, loadOwnStepExecutor, openRunNotifier } from '../wiring/world.ts'
@@ -107,6 +111,25 @@ const toRunOutcome = (result: RunResult) => ({
   ...pick(result, ['rtoSeconds', 'rpoRecords', 'rpoSeconds', 'lossAccepted', 'why', 'hint', 'verdict']),
 })
 
+/** Returns the moment of --to-time from the options of a run, or null if it has none. */
+const findToTime = ({ options }: RunEventOfType<'run.started'>): Instant | null => {
+  const { toTime, data, rebuild } = (options ?? {}) as Partial<RecoveryOptions & RestoreOptions>
+  return toTime ?? data?.toTime ?? rebuild?.backup?.toTime ?? null
+}
+
+/**
+ * Shows the --to-time with which a resumed run began. The journal has the moment, whatever the zone of this machine is.
+ */
+const showResumedToTime = (terminal: Terminal, at: Instant | null): void => {
+  const flag = TIME_FLAGS.toTime
+  const note = at === null ? null : describeTimeFlag(flag, at)
+  if (note === null || terminal.timeNotes?.get(flag)?.startsWith(note)) return
+  terminal.timeNotes = new Map(terminal.timeNotes).set(flag, note)
+  if (!terminal.quiet) terminal.err(note)
+}
+
+const toTimeField = (at: Instant | null) => (at === null ? {} : { toTime: formatInstant(at) })
+
 /** Returns the result of a run for scripts, which docs/reference/json.md describes. */
 const toRunResultJson = (
   result: RunResult,
@@ -117,6 +140,7 @@ const toRunResultJson = (
   scenario: started?.scenario ?? null,
   cluster: started?.cluster ?? null,
   mode: started?.mode ?? null,
+  ...toTimeField(started && findToTime(started)),
   ...toRunOutcome(result),
   gates: result.gates,
   outline: started?.outline ?? null,
@@ -189,6 +213,7 @@ export const openRunSession = async (
   const junit = junitFile === undefined ? null : createJunitReport()
   const rememberStartAndEnd: EventSink = (event) => {
     if (event.type === 'run.started') started = event
+    if (event.type === 'run.started' && resumed !== undefined) showResumedToTime(terminal, findToTime(event))
     if (event.type === 'run.finished') finished = event
   }
 

@@ -21,7 +21,7 @@ export const offsetsScenario: Scenario = {
     group: 'the consumer group',
     backup: 'the backup or saved state with the right offsets',
     toTime:
-      'a time before the reset (default: the newest backup or saved state with higher offsets, else with different ones)',
+      'a time before the reset, as 2026-11-23T03:15:00Z (default: the newest backup or saved state with higher offsets, else with different ones)',
   },
   subject: 'group',
   usages: [

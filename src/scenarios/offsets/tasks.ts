@@ -10,7 +10,7 @@ export const wireOffsets = ({ data = NO_DATA_OPTIONS }: RecoveryOptions, { openS
   const plan = chooseOffsets(data, openStore)
   return {
     chooseOffsets: plan.step,
-    setOffsets: setOffsets(plan),
+    setOffsets: setOffsets(plan, data.toTime),
     verify: verifyOffsets(plan),
     report: reportOffsets(plan),
   }

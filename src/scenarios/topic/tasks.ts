@@ -78,7 +78,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
       findClients: clients.step,
 
-      deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records)],
+      deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records, data.toTime)],
       createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded), noteTopicIds(restore)],
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
       compareRecords: compareRestoredRecords(restore),

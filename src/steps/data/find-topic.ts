@@ -55,7 +55,16 @@ import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../
 import type { Survey } from '../../model/survey.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatInstant, hours, type Instant, MIB, parseInstant, plural, seconds } from '../../units.ts'
+import {
+  formatExactUtcTime,
+  formatInstant,
+  hours,
+  type Instant,
+  MIB,
+  parseInstant,
+  plural,
+  seconds,
+} from '../../units.ts'
 import { surveyWithDefaults, TOPICS_UNREADABLE } from '../restore/context.ts'
 import { listPastRestores, toFoundTopic } from '../restore/earlier-restores.ts'
 import { refuseRegistryTopic } from '../restore/schemas.ts'
@@ -298,7 +307,7 @@ const resolveIncident = async (
   // every log is complete.
   if (sources.original.backup === null && afterTime === 0 && live?.extents.every(({ start }) => start === 0n) === true)
     return {
-      blocked: `${topic} has no record after ${formatInstant(toTime ?? 0)}: there is nothing to undo`,
+      blocked: `${topic} has no record after ${formatExactUtcTime(toTime ?? 0)}: there is nothing to undo`,
       hint: 'name an earlier time',
     }
 
@@ -356,13 +365,14 @@ export const listSourceBackups = ({ base, purged, continuation, appended }: Topi
     ...[continuation, ...appended].flatMap((part) => part?.backup?.name ?? []),
   ])
 
-const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident): string => {
+const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident, toTime: Instant | null): string => {
   if (live === null) return `${topic} does not exist`
   if (sources.purged !== null && sources.original.backup === null)
     return `${topic} has about ${plural(countOffsets(live.extents), 'record')} left`
   const laterRecords = afterTime === null ? 'an unknown number of records' : `about ${plural(afterTime, 'record')}`
   // Without a backup of the original topic, the live topic itself is the one to take back in time.
-  if (sources.original.backup === null) return `${topic} has ${laterRecords} after that time`
+  if (sources.original.backup === null && toTime !== null)
+    return `${topic} has ${laterRecords} after ${formatExactUtcTime(toTime)}`
   const { shape, extents } = live
   const records = plural(countOffsets(extents), 'record')
   return `${topic} was created again, with ${plural(shape.partitions, 'partition')} and about ${records}`
@@ -395,7 +405,7 @@ export const findTopicIncident = (
     }),
     summary: (incident) =>
       compact([
-        describeIncident(incident),
+        describeIncident(incident, options.toTime),
         ...listSourceBackups(incident.sources).map(
           (name, at) =>
             `${at === 0 ? `its ${incident.sources.purged ? 'purged ' : ''}records are in` : 'and in'} ${name}`,

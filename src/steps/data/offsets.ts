@@ -34,7 +34,7 @@ import { shortfall } from '../../model/verdict.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
-import { formatInstant, hours, plural, seconds } from '../../units.ts'
+import { formatExactUtcTime, formatInstant, formatUtcTime, hours, type Instant, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { getAccessPart } from '../restore/context.ts'
 import {
@@ -201,7 +201,7 @@ export const chooseOffsets = (options: DataRecoveryOptions, openStore: RecoveryS
     summary: ({ source, because, warnings }) =>
       joinAdvice(
         [
-          `the ${nameBaselineKind(source.kind)} of ${source.at} is ${because}`,
+          `the ${nameBaselineKind(source.kind)} of ${formatUtcTime(source.at)} is ${because}`,
           ...warnings.map((warning) => advise`WARNING: ${warning}`),
         ],
         '; ',
@@ -244,7 +244,7 @@ const describeMoves = (offsets: readonly OffsetChange[]): readonly string[] => {
   ])
 }
 
-export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
+export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): Step =>
   act<{ readonly group: string; readonly offsets: readonly OffsetChange[] }>({
     id: 'set-offsets',
     closes: 'itself',
@@ -265,7 +265,7 @@ export const setOffsets = (plan: Decision<OffsetPlan>): Step =>
         : { target: { group: plan.value().group, offsets } }
     },
     preview: (target, commands) => ({
-      sentence: `set ${plural(target.offsets.length, 'offset')} of group ${target.group}`,
+      sentence: `set ${plural(target.offsets.length, 'offset')} of group ${target.group}${toTime === null ? '' : `, from before ${formatExactUtcTime(toTime)}`}`,
       changes: describeMoves(target.offsets),
       // Show no command for a share group: Kafka's tool can reset its offsets only to a time, not to given offsets.
       commands: plan.value().isShareGroup ? [] : [formatResetOffsetsCommand(commands, target)],

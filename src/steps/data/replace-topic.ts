@@ -31,7 +31,7 @@ import { isStillBeingDeleted } from '../../ports/kafka-backup.ts'
 import { firstTimeOnly, poll, retry } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
-import { hours, minutes, plural, seconds } from '../../units.ts'
+import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { getAccessPart, protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
 import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
@@ -389,6 +389,7 @@ export const replaceLiveTopic = (
   restore: RestoreContext,
   incident: Decision<TopicIncident>,
   records: Decision<CombinedRecords>,
+  toTime: Instant | null,
 ): Step =>
   act<ReplacedTopic>({
     id: 'replace-topic',
@@ -424,7 +425,7 @@ export const replaceLiveTopic = (
       return { target: { topic, id, ends: id === atStart?.shape.id ? ends : [] } }
     },
     preview: ({ topic }, commands) => ({
-      sentence: `delete ${topic} and create it again`,
+      sentence: `delete ${topic} and create it again${toTime === null ? '' : `, as it was at ${formatExactUtcTime(toTime)}`}`,
       changes: describeReplacement(incident.value(), records.value()),
       commands: [commands.kafka('kafka-topics', ['--delete', '--topic', topic])],
     }),

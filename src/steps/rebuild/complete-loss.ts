@@ -33,7 +33,9 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import {
   formatDuration,
+  formatExactUtcTime,
   formatInstant,
+  formatUtcTime,
   hours,
   type Instant,
   minutes,
@@ -421,7 +423,7 @@ const summarizeWindowLoss = (window: AcceptedLossWindow, emptied: readonly strin
   const length = isProven
     ? `${formatWindowLength(window)}, until the brokers had stopped`
     : `at most ${formatWindowLength(window)}`
-  const period = isDatedAhead(window) ? 'the backup' : `${window.from.slice(0, 19).replace('T', ' ')} UTC (${length})`
+  const period = isDatedAhead(window) ? 'the backup' : `${formatUtcTime(window.from)} (${length})`
   const fullyLostTopics = new Set([...emptied, ...window.leftOut]).size
   const topics = fullyLostTopics === 0 ? '' : `, and so will all records of ${plural(fullyLostTopics, 'topic')}`
   return `Everything written since ${period} will be lost${topics}.`
@@ -444,10 +446,15 @@ const describeWindowLoss = (
   ])
 }
 
-const describeRestoreWithLoss = ({ leftOut, lossy }: AcceptedLossWindow, backup: string): string => {
+const describeRestoreWithLoss = (
+  { leftOut, lossy }: AcceptedLossWindow,
+  backup: string,
+  toTime: Instant | null,
+): string => {
+  const limit = toTime === null ? '' : ` up to ${formatExactUtcTime(toTime)}`
   const source = lossy === null ? backup : `${backup} (LOSSY)`
   const topics = leftOut.length === 0 ? '' : `, and lose ${plural(leftOut.length, 'topic')} that the backup leaves out`
-  return `restore ${source}${topics}`
+  return `restore ${source}${limit}${topics}`
 }
 
 interface AcceptLossInputs {
@@ -512,7 +519,7 @@ export const acceptLossSinceBackup = ({
       }
     },
     preview: (target) => ({
-      sentence: describeRestoreWithLoss(target, chosen.value().name),
+      sentence: describeRestoreWithLoss(target, chosen.value().name, toTime),
       changes: describeOutlook(coverage.valueOrNull()),
       commands: [kdr('backup', 'list')],
     }),

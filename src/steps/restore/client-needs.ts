@@ -13,7 +13,7 @@ import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type FollowUp, formatFollowUp } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatDuration, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import { formatDuration, formatUtcTime, minutes, parseInstant, plural, seconds } from '../../units.ts'
 import { hasConsumers } from './consumer-groups.ts'
 import { readChosenMetadata, surveyAccess } from './context.ts'
 import type { FenceTimes } from './fence.ts'
@@ -51,12 +51,10 @@ interface ClientFacts {
   readonly idleGroups: readonly string[]
 }
 
-const formatTime = (instant: string): string => `${instant.slice(0, 10)} ${instant.slice(11, 19)} UTC`
-
 const formatPeriod = (from: string, until: string | null): string =>
   until === null
-    ? `since ${formatTime(from)}`
-    : `from ${formatTime(from)} to ${formatTime(until)} (${formatDuration(Math.max(0, parseInstant(until) - parseInstant(from)))})`
+    ? `since ${formatUtcTime(from)}`
+    : `from ${formatUtcTime(from)} to ${formatUtcTime(until)} (${formatDuration(Math.max(0, parseInstant(until) - parseInstant(from)))})`
 
 /**
  * Says when and why the new cluster refused clients. If allow.everyone.if.no.acl.found is set, the sentence begins with
@@ -72,7 +70,7 @@ const describeRefusal = ({ startedAt, fencedAt, mayAllowEveryone, until }: Refus
   const unlessAllowed = 'If allow.everyone.if.no.acl.found is false, the new cluster refused'
   return fencedAt === null
     ? `${unlessAllowed} clients ${sinceStart}, until its ACLs were back`
-    : `The DENY ACLs of the restore refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatTime(startedAt)}`
+    : `The DENY ACLs of the restore refused clients ${formatPeriod(fencedAt, until)}. ${unlessAllowed} them since ${formatUtcTime(startedAt)}`
 }
 
 const adviseOnDroppedRecords = (refusal: RefusalPeriod): FollowUp => ({

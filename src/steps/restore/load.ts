@@ -23,7 +23,7 @@ import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { DEFAULT_STALL_TIMEOUT_MS } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
-import { formatBytes, minutes, plural } from '../../units.ts'
+import { formatBytes, formatExactUtcTime, minutes, plural } from '../../units.ts'
 import { coordinateLoaderPods, coordinateShards } from '../shards/coordinator.ts'
 import { createClientWriteFinder } from './client-writes.ts'
 import {
@@ -271,6 +271,9 @@ const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal
   else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }
 
+const describeTimeLimit = ({ toTime }: RestoreContext['options']): string =>
+  toTime === null ? '' : `, up to ${formatExactUtcTime(toTime)}`
+
 const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['options']): string => {
   const rate =
     bytesPerSecond === null ? 'as fast as the brokers take them' : `at ${formatBytes(bytesPerSecond)} /s at most`
@@ -334,7 +337,7 @@ export const loadRecords = (restore: RestoreContext): Step => {
       return { target: { partitions: left.length, records: sumUnloadedRecords(now, left) } }
     }),
     preview: ({ partitions, records }) => ({
-      sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}`,
+      sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}${describeTimeLimit(restore.options)}`,
       outcome: describeLoadRate(restore.options),
       changes: listGapWarnings(restore.chosen.valueOrNull()?.gaps),
     }),

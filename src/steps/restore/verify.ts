@@ -43,7 +43,7 @@ import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import { formatExactUtcTime, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { SKIP_SCHEMA_IDS_STEP_ID } from '../registry/skip-ids.ts'
 import { listUnrestoredClientSettings } from './client-settings.ts'
@@ -377,7 +377,7 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
     ...(options.otherBackups ?? []),
     options.toTime !== null && {
       what: 'records younger than --to-time',
-      why: 'kdr compares the timestamps of the records, which their producers may have set',
+      why: `kdr compares ${formatExactUtcTime(options.toTime)} with the timestamps of the records, which their producers may have set`,
     },
     chosen.value().lossy !== null && {
       what: 'records that the old script did not keep',

@@ -15,6 +15,7 @@ import { offsetsScenario } from '../../../src/scenarios/offsets/index.ts'
 import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
 import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import type { TopicReport } from '../../../src/steps/data/context.ts'
+import { formatExactUtcTime } from '../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { numbered, Shop, toStoreSources } from '../data-recovery-setup.ts'
@@ -306,8 +307,11 @@ describe('recovering a topic with --to-time', () => {
       if (backups === 'a backup after' || backups === 'both') await shop.backUp()
       await shop.send(NEWER)
       await shop.consume('billing')
-      expect((await rehearse((await shop.compose(topicScenario, { toTime })).deps)).gates[0]?.text).toContain(
-        'it removes about 16 records',
+      expect((await rehearse((await shop.compose(topicScenario, { toTime })).deps)).gates[0]?.text).toEqual(
+        expect.arrayContaining([
+          `delete orders and create it again, as it was at ${formatExactUtcTime(toTime)}`,
+          'it removes about 16 records',
+        ]),
       )
       const result = await shop.recover(topicScenario, { toTime })
       expect(result.report, result.why).toMatchObject({ status: 'complete', restored: 42, removed: 16, unsaved: [] })

@@ -122,7 +122,7 @@ export const formatBackupList = (
       bytes === null ? '?' : formatBytes(bytes),
     ]
   })
-  return formatTable([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'FULL BACKUP', 'SIZE'], ...rows])
+  return formatTable([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'FULL (UTC)', 'SIZE'], ...rows])
 }
 
 /**

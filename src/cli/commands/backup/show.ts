@@ -196,7 +196,10 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     ...incomplete.flatMap((why) => wrapText(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
     ...formatDeploymentLacks(deployment, columns),
     '',
-    ...formatTable([compact(['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', expires !== null && 'EXPIRES']), ...rows]),
+    ...formatTable([
+      compact(['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST (UTC)', expires !== null && 'EXPIRES']),
+      ...rows,
+    ]),
     ...(gaps.length === 0
       ? []
       : ['', 'Gaps:', ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  ', '    '))]),

@@ -11,7 +11,6 @@ import {
   DRY_RUN_FLAG,
   type FlagTable,
   parseBrokerIdFlag,
-  parseTimeFlag,
   STORE_AS_OF_FLAG,
   STORE_FLAG,
   STREAMING_FORMATS,
@@ -19,6 +18,7 @@ import {
 import { type CommandVariant, defineCommand } from '../../invocation.ts'
 import { HELP_COLUMNS } from '../../output/overview.ts'
 import { wrapText } from '../../output/text.ts'
+import { parseTimeFlag } from '../../typed-times.ts'
 import { RESTORE_FLAGS } from '../backup/restore/flags.ts'
 
 /** Parses `--gone`, which lists what is lost for good: broker ids, names of nodes and volumes, or data directories. */

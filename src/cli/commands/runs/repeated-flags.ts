@@ -14,7 +14,9 @@ import { getRestoreFlag, listRestoreOptions, RESTORE_OPTIONS, readFlagValue } fr
 import { splitCommand } from '../../../model/typed-command.ts'
 import type { PairRunOptions } from '../../../scenarios/failover/runbook.ts'
 import type { RecoveryOptions } from '../../../scenarios/shared/scenario.ts'
+import { formatInstant, isInstant, parseInstant } from '../../../units.ts'
 import type { Flag, FlagTable } from '../../flags.ts'
+import { TIME_FLAGS } from '../../typed-times.ts'
 import { spec as restoreSpec } from '../backup/restore/restore.ts'
 import { spec as failbackSpec } from '../failback.ts'
 import { spec as failoverSpec } from '../failover.ts'
@@ -103,6 +105,17 @@ const deriveFlagValues = ({ scenario, options }: RunStarted): Readonly<Record<st
   }
 }
 
+/**
+ * Returns the command of a run with the moments that it has used. An older kdr journalled a time as it was typed,
+ * perhaps in another zone, or with a date that does not exist.
+ */
+const pinJournalledTimes = (started: RunStarted): readonly string[] =>
+  splitCommand(started.command ?? []).flags.flatMap(({ name, value = '', words }) => {
+    if (name !== TIME_FLAGS.toTime && name !== TIME_FLAGS.storeAsOf) return words
+    const used = name === TIME_FLAGS.toTime ? deriveFlagValues(started)['to-time'] : null
+    return [name, formatInstant(isInstant(used) ? used : parseInstant(value))]
+  })
+
 /** Compares two values of a flag. The order of a list does not matter. */
 const isSameValue = (one: unknown, other: unknown): boolean =>
   Array.isArray(one) && Array.isArray(other)
@@ -118,7 +131,7 @@ export const requireSameFlags = (
   started: RunStarted,
   flags: Readonly<Record<string, Flag>>,
 ): void => {
-  const original = readTypedFlags(started.command ?? [], flags)
+  const original = readTypedFlags(pinJournalledTimes(started), flags)
   for (const [name, { text, value }] of readTypedFlags(words, flags)) {
     const before = original.get(name)
     if (isSameValue(value, before?.value) || isSameValue(value, deriveFlagValues(started)[name])) continue

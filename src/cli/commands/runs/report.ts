@@ -22,10 +22,11 @@ import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
-import { parseTimeFlag, STORE_FLAG } from '../../flags.ts'
+import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
 import { adoptClusterOfRun, openRunHistory } from '../../run/team-history.ts'
+import { parseTimeFlag } from '../../typed-times.ts'
 
 export const spec = defineCommand({
   flags: {

@@ -380,6 +380,7 @@ it('prints a timestamped line for each event of a step if there is no terminal',
   expect(terminal.text()).toMatchInlineSnapshot(`
     "03:00:00 Single broker failure on prod
     03:00:00 Run 20261122-030000-single-broker-ab12 (RTO 10 min, RPO 0 records)
+             Times are in UTC.
     03:00:02 Look before touching anything
     03:00:02   • Check cluster status: broker 2 (kafka2) is stopped, seen by the platform, by the controller and by a refused connection (1.2 s)
     03:00:03 Bring the broker back

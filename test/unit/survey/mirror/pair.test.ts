@@ -368,13 +368,13 @@ describe('kdr diagnose on a primary and a standby cluster', () => {
         scenario: 'complete-loss',
         command: ['recover', 'complete-loss', '--cluster', 'east'],
         rto: 14_400_000,
-        loss: 'loses the records after the backup of 2027-01-15 08:00:00Z',
+        loss: 'loses the records after the backup of 2027-01-15 08:00:00 UTC',
       },
       {
         scenario: null,
         command: ['failover', 'shop'],
         rto: 900_000,
-        loss: 'loses the records after 2027-01-15 08:09:59Z; east worked for at least 41 s longer',
+        loss: 'loses the records after 2027-01-15 08:09:59 UTC; east worked for at least 41 s longer',
       },
     ])
     expect(await diagnose(pair, 'west', 'healthy')).toMatchObject({ state: 'behind', lag: 41_000, choices: [] })

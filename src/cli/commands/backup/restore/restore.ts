@@ -15,7 +15,6 @@ import {
   collectRepeated,
   createTimeoutParser,
   DRY_RUN_FLAG,
-  parseTimeFlag,
   STORE_AS_OF_FLAG,
   STORE_FLAG,
   STREAMING_FORMATS,
@@ -23,6 +22,7 @@ import {
 import { defineCommand, type InvocationOf } from '../../../invocation.ts'
 import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { openOperationPorts } from '../../../run/ports.ts'
+import { parseTimeFlag } from '../../../typed-times.ts'
 import { chooseBackupStore } from '../../../wiring/backup-store.ts'
 import { BACKUP_ARGUMENT, parseShardFlag } from '../flags.ts'
 import { RESTORE_FLAGS, readRestoreFlags } from './flags.ts'

@@ -53,7 +53,7 @@ describe('the table of kdr backup list', () => {
     for (const line of lines) expect(measureColumns(line)).toBeLessThanOrEqual(80)
     expect(lines).toMatchInlineSnapshot(`
       [
-        "NAME                                STATUS      AGE    FULL BACKUP   SIZE",
+        "NAME                                STATUS      AGE    FULL (UTC)    SIZE",
         "full_backup_20251101_000000         LOSSY       387 d  -             117.7 MiB",
         "full_backup_20261120_031500         complete    3 d    this one      117.7 MiB",
         "incremental_backup_20261123_031500  INCOMPLETE  2 h    20 Nov 03:15  117.7 MiB",
@@ -62,7 +62,7 @@ describe('the table of kdr backup list', () => {
   })
 
   it('adds the date of each backup on a wide terminal', () => {
-    expect(formatBackupList(BACKUPS, NOW, 120)[2]).toContain('2026-11-20 03:15:00Z')
+    expect(formatBackupList(BACKUPS, NOW, 120)[2]).toContain('2026-11-20 03:15:00 UTC')
   })
 
   it('shows which full backup each incremental backup builds on, or "not found" if that full backup is missing', () => {

@@ -55,3 +55,13 @@ it('kdr runs resume checks its flags against the options in the journal if an ol
   expect(resume(`${FLAGS} --offsets auto`, older)).not.toThrow()
   expect(resume('--gone 4', older)).toThrow('did not begin with --gone 4')
 })
+
+it.each(['2027-03-02T10:00:00', '2027-02-30T10:00:00+01:00'])(
+  'kdr runs resume compares --to-time with the moment that the run has used, and not with %s in an older journal',
+  (typed) => {
+    const backup = { ...DEFAULT_RESTORE_OPTIONS, toTime: Date.UTC(2027, 2, 2, 9) }
+    const older = { command: ['recover', '--to-time', typed], options: encodeJournalValue({ rebuild: { backup } }) }
+    expect(resume('--to-time 2027-03-02T09:00:00Z', older)).not.toThrow()
+    expect(resume('--to-time 2027-03-02T10:00:00Z', older)).toThrow('began with --to-time 2027-03-02T09:00:00.000Z')
+  },
+)

@@ -125,6 +125,7 @@ interface AssessmentInput {
   readonly traces: ReadonlyMap<string, DivergencePoint>
   /** What the restores by kdr have reported about each partition, oldest first. */
   readonly restored: readonly RestoredPartitionReport[]
+  readonly reporterTopics?: readonly string[]
 }
 
 export interface BaselineLabel extends Pick<AssessBaseline, 'kind' | 'name'> {
@@ -223,10 +224,11 @@ const formatSavedPartition = ({ topic, partition }: SavedPartition): string =>
 const indexByName = (rows: Iterable<SavedPartition>) =>
   new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
-export const isDataTopic = (name: string): boolean =>
-  !KAFKA_STATE_TOPICS.has(name) && !OWN_TOPIC_PATTERN.test(name) && !isMirrorStateTopic(name) && !isToolTopic(name)
-
-const isDataPartition = ({ topic }: SavedPartition): boolean => isDataTopic(topic.name)
+export const isDataTopic = (name: string, reporterTopics?: readonly string[]): boolean =>
+  !KAFKA_STATE_TOPICS.has(name) &&
+  !OWN_TOPIC_PATTERN.test(name) &&
+  !isMirrorStateTopic(name) &&
+  !isToolTopic(name, reporterTopics)
 
 /**
  * Whether the current cluster may be a mirror of the baseline's cluster, and so have other offsets. A rebuilt cluster
@@ -253,6 +255,7 @@ const findGroupsUncheckedReason = ({ against, now: currentSurvey }: AssessmentIn
 export const assessLoss = (input: AssessmentInput): LossAssessment => {
   const { against, now: currentSurvey, traces, restored } = input
   const { kind, name, survey } = against
+  const isDataPartition = ({ topic }: SavedPartition): boolean => isDataTopic(topic.name, input.reporterTopics)
   const currentPartitions = indexByName(iterateSavedPartitions(currentSurvey))
   const baselinePartitions = indexByName(listBaselinePartitions(survey, currentSurvey))
 

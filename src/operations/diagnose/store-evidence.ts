@@ -1,5 +1,4 @@
 import { scanBackupStore } from '../../backup/read/catalog.ts'
-import { isUserTopic } from '../../backup/resets/states.ts'
 import { readHasUserRecords } from '../../backup/resets/user-records.ts'
 import { compact } from '../../collections.ts'
 import {
@@ -60,9 +59,6 @@ export const readStoreEvidence = async (
   if (!seen.known) return { topics: seen, lostSchemas: seen, hasUserRecords: seen }
   const { partitions, brokers, complete } = seen.value
 
-  const reporterTopics = listReporterTopics(survey.members)
-  const isOfApplication = (topic: string) => isUserTopic(topic) && !isToolTopic(topic, reporterTopics)
-
   const open = async () => {
     const chosen = ports.stores.choose().withoutOutageWait()
     return { chosen, store: await chosen.open() }
@@ -86,9 +82,7 @@ export const readStoreEvidence = async (
       signal: deadline,
     })
     if (unread !== null && reset === null && smallLoss === null) return unknown(unread, SOURCE)
-    // The comparison knows only the default names of tool topics.
-    const hasTopics = reset?.logs !== undefined || partitions.topics.some(({ name }) => isOfApplication(name))
-    return known({ compared, reset: reset && { ...reset, hasTopics }, ...(smallLoss && { smallLoss }) }, SOURCE)
+    return known({ compared, reset, ...(smallLoss && { smallLoss }) }, SOURCE)
   }
 
   const readSchemas = async (clusterId: string | null): Promise<Known<LostSchemas | null>> => {
@@ -114,7 +108,8 @@ export const readStoreEvidence = async (
     // After a reset, the schemas are in the backups of the former id.
     const formerId = topics.known ? topics.value.reset?.formerClusterId : null
     const lostSchemas = await raceAbort(readSchemas(formerId ?? seen.value.clusterId), deadline).catch(toUnknown)
-    const listUserPartitions = () => [...partitions.rows()].filter(({ topic }) => isOfApplication(topic))
+    const reporterTopics = listReporterTopics(survey.members)
+    const listUserPartitions = () => [...partitions.rows()].filter(({ topic }) => !isToolTopic(topic, reporterTopics))
     const hasUserRecords = topics.known
       ? unknownBecause('not-asked', 'the store was read', SOURCE)
       : await readHasUserRecords(kafka, listUserPartitions(), clock.deadline(timeout, signal)).catch(toUnknown)

@@ -29,11 +29,13 @@ import type { ClusterReset, SmallLoss } from '../../judgement/store-evidence.ts'
 import { listKnownValues } from '../../model/known.ts'
 import type { PairSettings } from '../../model/pair/pair.ts'
 import { isRunOfScenario } from '../../model/run-id.ts'
+import { isToolTopic } from '../../model/tool-topics.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { RunStore } from '../../ports/run-store.ts'
 import { readRunSummary } from '../../report/history.ts'
 import { listWholeRestores } from '../../report/restore-records.ts'
+import { readReporterTopics } from '../../survey/reporter-topics.ts'
 import { type Instant, parseInstant } from '../../units.ts'
 import type { DiagnosisPorts, StoreAccess } from '../ports.ts'
 import type { World } from '../world.ts'
@@ -53,8 +55,13 @@ export interface ResetContext extends ResetTarget, Pick<TruncationSearch, 'table
   readonly store: BackupStoreReader
   readonly listing: BackupListing
   readonly present: ClusterIds & { readonly endpoints: readonly string[] }
+  /** The topics that the brokers' reporters are set to write. kdr reads them only once it has found a loss. */
+  readonly reporterTopics?: readonly string[]
   readonly signal: AbortSignal
 }
+
+const omitToolTopics = ({ reporterTopics }: ResetContext, topics: readonly string[]): readonly string[] =>
+  topics.filter((topic) => !isToolTopic(topic, reporterTopics))
 
 /** Whether a broker is seen to run since before this time. A backup of that time with another id is then not its own. */
 const hasBrokerSince = async ({ world, signal }: ResetContext, time: Instant): Promise<boolean> => {
@@ -140,9 +147,12 @@ const hasRestoringRun = (
 }
 
 /** Checks by topic whether the cluster has the users' records of this backup. Returns null if its chain is damaged. */
-export const checkBackedUpTopics = async ({ world, store, table, signal }: ResetContext, backup: EarlierState) => {
+export const checkBackedUpTopics = async (context: ResetContext, backup: EarlierState) => {
+  const { world, store, table, signal, reporterTopics } = context
   const chain = await openChainUnlessDamaged(store, backup, signal)
-  const topics = chain.at(-1)?.manifest.topics.filter(isUserTopic)
+  const topics = chain
+    .at(-1)
+    ?.manifest.topics.filter((topic) => isUserTopic(topic) && !isToolTopic(topic, reporterTopics))
   if (topics === undefined) return null
   const backedUp = listBackedUpLogs(chain, topics)
   const logs = await checkReturnedRecords(world.ports.kafka, mapPresentTopics(table), backedUp, signal)
@@ -177,9 +187,9 @@ const findRemainder = async (
 const tryCount = ({ signal, interrupt }: ResetContext, counting: Promise<number | null>): Promise<number | null> =>
   raceAbort(counting, signal).catch(unlessAborted(interrupt, () => null))
 
-const countBackedUpRecords = async ({ store, signal }: ResetContext, backup: EarlierState): Promise<number> => {
-  const chain = await openBackupChain(store, backup.name, null, signal)
-  return sumBy(listStoredPartitions(chain, listUserTopics(backup)), ({ records }) => records)
+const countBackedUpRecords = async ({ store, signal }: ResetContext, backup: string, topics: readonly string[]) => {
+  const chain = await openBackupChain(store, backup, null, signal)
+  return sumBy(listStoredPartitions(chain, topics), ({ records }) => records)
 }
 
 /** Counts the records that the users' topics would lose if this backup replaced them. */
@@ -188,7 +198,13 @@ const countRecordsSince = (context: ResetContext, backup: string, shrunken: read
   // Without the size of the loss, kdr cannot tell at which offsets the newer records begin.
   if (shrunken.some(({ atLeast }) => atLeast !== undefined)) return null
   const counting = readManifestPair(store, backup, signal).then(({ manifest }) =>
-    countNewRecords(world.ports.kafka, table, manifest, shrunken, signal),
+    countNewRecords(
+      world.ports.kafka,
+      table,
+      { ...manifest, topics: omitToolTopics(context, manifest.topics) },
+      shrunken,
+      signal,
+    ),
   )
   return tryCount(context, counting)
 }
@@ -204,15 +220,16 @@ const judgeNewIds = async (context: ResetContext, found: FoundReset): Promise<Cl
   if (remainder === null) return null
 
   const isBackup = before.kind === 'backup'
+  const topics = omitToolTopics(context, listUserTopics(before))
   return {
     source: `${isBackup ? 'backup' : 'the saved state'} ${before.name}`,
     name: before.name,
     backup: isBackup ? before.name : null,
     formerClusterId: before.clusterId === present.clusterId ? null : before.clusterId,
-    topics: listUserTopics(before),
-    hasTopics: listUserTopics(present).length > 0,
+    topics: topics.length > 0 ? topics : listUserTopics(before),
+    hasTopics: omitToolTopics(context, listUserTopics(present)).length > 0,
     isInPair: pair !== null,
-    records: isBackup ? await tryCount(context, countBackedUpRecords(context, before)) : null,
+    records: isBackup ? await tryCount(context, countBackedUpRecords(context, before.name, topics)) : null,
     newRecords: isBackup ? await countRecordsSince(context, before.name, []) : null,
     ...remainder,
   }
@@ -352,7 +369,8 @@ export const compareTopics = async (context: ResetContext) => {
   const isFormer = world.kind === 'config' ? (last: EarlierState) => isFormerCluster(context, last) : null
   const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
   const search = await raceAbort(findReset(store, listing, request, signal), signal)
-  const withNewIds = search.found && (await judgeNewIds(context, search.found))
+  const withReporters = async () => ({ ...context, reporterTopics: await readReporterTopics(world.ports, signal) })
+  const withNewIds = search.found && (await judgeNewIds(await withReporters(), search.found))
 
   const cluster = { ports: world.ports, clusterId: present.clusterId }
   const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
@@ -364,7 +382,12 @@ export const compareTopics = async (context: ResetContext) => {
   const truncations = await Promise.all(
     all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, notes, pair) })),
   )
-  const open = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
+  const unclosed = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
+  // A loss in a reporter's topic alone raises no alarm. Its note stays, and keeps its backup.
+  const { reporterTopics } = unclosed.length === 0 ? context : await withReporters()
+  const open = unclosed.filter(
+    ({ lacking }) => lacking.length === 0 || lacking.some(({ name }) => !isToolTopic(name, reporterTopics)),
+  )
   const reset = withNewIds ?? (await toTruncationReset(context, open.filter(isOpenReset), notes, pair !== null))
   const smallLoss = await toSmallLoss(context, open, notes)
   return { ...search, hasNewIds: withNewIds !== null, reset, smallLoss, truncations, unread }

@@ -17,6 +17,8 @@ export interface LossAssessmentInputs {
   readonly now: SavedSurvey
   /** The partitions that were restored since the baseline, oldest restore first. */
   readonly restored: readonly RestoredPartitionReport[]
+  /** The topics that the brokers' metrics reporters are set to write. Their records count as no loss. */
+  readonly reporterTopics?: readonly string[]
 }
 
 /**

@@ -184,3 +184,19 @@ describe('a failover, given the known pitfalls of MirrorMaker', () => {
     expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
   })
 })
+
+it("neither waits for nor counts the metrics that each cluster's brokers keep writing", async () => {
+  const pair = await openPair({ mirror: 'connect' })
+  const report = (): void => {
+    for (const cluster of [pair.a, pair.b]) appendRecord(cluster, 'strimzi.cruisecontrol.metrics', 0, null, 'load')
+    pair.time.after(seconds(1), report)
+  }
+  report()
+  await pair.wait(seconds(10))
+  for (const kind of ['failover-planned', 'failback'] as const) {
+    const result = await pair.run(kind)
+    expect(result, result.why).toMatchObject({ ...RECOVERED, rpoRecords: 0 })
+    await pair.wait(seconds(10))
+  }
+  expect(await pair.audit()).toMatchObject({ lost: [], duplicated: 0, skipped: NO_SKIP })
+})

@@ -36,6 +36,7 @@ import {
   type RecordedRecovery,
 } from '../../../scenarios/shared/loss-baseline.ts'
 import { assessCopies } from '../../../steps/checks/assess-copy.ts'
+import { readReporterTopics } from '../../../survey/reporter-topics.ts'
 import { formatBytes, formatInstant, plural } from '../../../units.ts'
 import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -104,7 +105,8 @@ const assessAgainst = async (
   onProgress(`comparing ${now.columns.highWatermark.length} partitions with ${against.name}`)
   const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
   const { signal } = invocation.interruption
-  const assessment = await assessLosses(ports.kafka, { against, now, restored }, signal)
+  const reporterTopics = await readReporterTopics(ports, signal)
+  const assessment = await assessLosses(ports.kafka, { against, now, restored, reporterTopics }, signal)
   // `--against cluster:NAME` may name this very cluster. There are no records of another one to compare then.
   const isItself = against.name === now.cluster && against.survey.clusterId === now.clusterId
   if (against.kind !== 'cluster' || isItself) return { assessment, against }

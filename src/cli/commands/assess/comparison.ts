@@ -19,6 +19,7 @@ import type { SavedSurvey } from '../../../model/saved-survey.ts'
 import type { World } from '../../../operations/world.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { readClusterInventory } from '../../../survey/inventory.ts'
+import { readReporterTopics } from '../../../survey/reporter-topics.ts'
 import { minutes, parseInstant } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import {
@@ -82,9 +83,14 @@ export const compareWithBaseline = async (
   now: SavedSurvey,
 ): Promise<BaselineComparison> => {
   const { signal } = invocation.interruption
+  const reporterTopics = await readReporterTopics(ports, signal)
   const compare = (earlier: Inventory, later: Inventory, backup: string | null = null): BaselineComparison => {
     const gap = against.kind === 'cluster' ? 'mirror' : 'time'
-    const { missing, uncompared } = compareInventories(filterInventoryTopics(earlier, isDataTopic), later, gap)
+    const { missing, uncompared } = compareInventories(
+      filterInventoryTopics(earlier, (topic) => isDataTopic(topic, reporterTopics)),
+      later,
+      gap,
+    )
     const isShown = ({ kind }: { readonly kind: MissingKind }) => kind !== 'records' && kind !== 'topic-id'
     return { backup, missing: missing.filter(isShown), uncompared: uncompared.filter(isShown) }
   }

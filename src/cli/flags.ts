@@ -175,7 +175,7 @@ export const STORE_FLAG = {
 
 export const STORE_AS_OF_FLAG = {
   '--store-as-of <time>': {
-    help: 'read a bucket with versioning as it was before its backups were deleted, as 2026-11-23T03:15:00Z',
+    help: 'read a bucket with versioning as it was at this time, before its backups were deleted',
     parse: parseTimeFlag,
   },
 } as const

@@ -111,11 +111,11 @@ export const start = async (
     surviveHangUp(host, terminal.interactive)
     onThreadFailure((text) => terminal?.err(`warning: ${text}`))
 
-    const { words, notes } = resolveTimeFlags(argv.slice(2), options)
+    const { words, notes, isTypedInUtc } = resolveTimeFlags(argv.slice(2), options)
     terminal.timeNotes = notes
-    // A dry run shows the notes with its plan.
+    // A dry run shows the notes with its plan. A time that was typed in UTC needs none before a question.
     const hasPlan = 'dryRun' in options && terminal.format === 'text'
-    for (const line of hasPlan || terminal.quiet ? [] : formatTimeNotes(terminal)) terminal.err(line)
+    for (const line of hasPlan || isTypedInUtc || terminal.quiet ? [] : formatTimeNotes(terminal)) terminal.err(line)
 
     const args = command.processedArgs.map(joinArgument)
     const invocation = { argv: words, args, options, globals, terminal, env: host.env, interruption, program }

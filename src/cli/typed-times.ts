@@ -156,12 +156,14 @@ export const describeTimeFlag = (flag: string, at: Instant, assumption: string |
 export const resolveTimeFlags = (typed: readonly string[], options: object) => {
   const given = Object.entries(TIME_FLAGS).flatMap(([option, flag]): string[] => (option in options ? [flag] : []))
   const notes = new Map<string, string>()
+  let isTypedInUtc = true
   const words = typed.map((word, index) => {
     const value = findTimeValue(typed, index)
     if (value === null || !given.includes(value.flag)) return word
     const { at, assumption } = readTypedTime(value.text)
     notes.set(value.flag, describeTimeFlag(value.flag, at, assumption))
+    isTypedInUtc &&= /(?:Z|UTC)$/.test(value.text)
     return PORTABLE_PATTERN.test(value.text) ? word : `${value.prefix}${formatAsArgument(at)}`
   })
-  return { words, notes }
+  return { words, notes, isTypedInUtc }
 }

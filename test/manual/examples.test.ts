@@ -9,7 +9,7 @@ import { MANUAL_PAGES, PROJECT_ROOT, readPage } from './pages.ts'
 const BLOCK_PATTERN = /^(```text example=(\S+)\n\$ .*\n)([\s\S]*?)^```$/gm
 
 /** Times change with every added request, and sizes with Node's zlib. They alone do not outdate an example. */
-const MEASUREMENT_PATTERN = /[\d.]+ (?:ms|s|KiB)\b|\d\d:\d\d:[\d.]+Z|\b\d{8}[-_]\d{6}/g
+const MEASUREMENT_PATTERN = /[\d.]+ (?:ms|s|KiB)\b|\d\d:\d\d:[\d.]+(?:Z| UTC)|\b\d{8}[-_]\d{6}/g
 const maskMeasurements = (text: string): string => text.replaceAll(/\s+/g, ' ').replaceAll(MEASUREMENT_PATTERN, '#')
 
 const listExamples = (page: string): readonly string[] =>

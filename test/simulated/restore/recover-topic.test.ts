@@ -309,7 +309,7 @@ describe('recovering a topic with --to-time', () => {
       await shop.consume('billing')
       expect((await rehearse((await shop.compose(topicScenario, { toTime })).deps)).gates[0]?.text).toEqual(
         expect.arrayContaining([
-          `delete orders and create it again, as it was at ${formatExactUtcTime(toTime)}`,
+          `delete orders and create it again, as it was at ${formatExactUtcTime(toTime)} (delete, on simulated)`,
           'it removes about 16 records',
         ]),
       )

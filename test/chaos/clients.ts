@@ -1,17 +1,17 @@
 // The applications of an episode: a producer with acks=all for each partition, and a group that commits offsets. A plan
 // may add a transactional producer, and one that deletes keys of a compacted topic.
 import { readTopicRecords } from '../../src/drill/ledger.ts'
-import { formatPartition } from '../../src/model/partitions.ts'
+import { formatPartition, MIN_ISR_KEY } from '../../src/model/partitions.ts'
 import type { TopicPartition } from '../../src/ports/kafka.ts'
 import { type Instant, seconds } from '../../src/units.ts'
-import type { ChaosCluster, ChaosTopic, TransactionalProducer } from './cluster.ts'
+import { type ChaosCluster, type ChaosTopic, type TransactionalProducer, toNodeNumber } from './cluster.ts'
 import { type IncidentLedger, toRecordId, toTombstoneId } from './ledger.ts'
-import type { PlanAction } from './plan.ts'
+import type { PlanStep } from './plan.ts'
 
 /** Every third transaction is aborted. */
 const TRANSACTIONS_PER_ABORT = 3
 const COMPACTED_CONFIGS = { 'cleanup.policy': 'compact', 'segment.ms': '2000', 'min.cleanable.dirty.ratio': '0.01' }
-const THROTTLE = { key: 'follower.replication.throttled.rate', broker: { type: 'broker', name: '3' } } as const
+const THROTTLE_KEY = 'follower.replication.throttled.rate'
 
 const buildTopic = (name: string, partitions: number, replicas: number, configs = {}): ChaosTopic => ({
   name,
@@ -20,6 +20,15 @@ const buildTopic = (name: string, partitions: number, replicas: number, configs 
   ),
   configs: { 'min.insync.replicas': String(replicas - 1), ...configs },
 })
+
+/** The topic that a `recopy` or a `raise` copies slowly. A raise begins with a single replica. */
+const buildSlowTopic = (name: string, { action, args }: PlanStep): ChaosTopic => {
+  const replicas = args
+    .map(toNodeNumber)
+    .toReversed()
+    .slice(0, action === 'raise' ? 1 : 2)
+  return { name, assignments: [replicas], configs: { [MIN_ISR_KEY]: String(replicas.length) } }
+}
 
 const listPartitions = ({ name, assignments }: ChaosTopic): readonly TopicPartition[] =>
   assignments.map((_, partition) => ({ topic: name, partition }))
@@ -31,16 +40,19 @@ export const startClients = async (
   cluster: ChaosCluster,
   ledger: IncidentLedger,
   prefix: string,
-  actions: readonly PlanAction[],
+  steps: readonly PlanStep[],
 ) => {
   const { ports, write } = cluster
   const { clock } = ports
   const deadline = () => clock.deadline(seconds(60))
+  const actions = steps.map(({ action }) => action)
+  const slow = { topic: `${prefix}.slow`, partition: 0 }
   const pairs = buildTopic(`${prefix}.pairs`, 3, 2)
   const plain = [
     buildTopic(`${prefix}.orders`, 3, 3),
     pairs,
     buildTopic(`${prefix}.rolls`, 1, 3, { 'segment.ms': '5000' }),
+    ...steps.flatMap((step) => (['recopy', 'raise'].includes(step.action) ? buildSlowTopic(slow.topic, step) : [])),
   ]
   const transactional = actions.includes('transact') ? [buildTopic(`${prefix}.payments`, 2, 3)] : []
   const compacted = actions.includes('compact') ? [buildTopic(`${prefix}.accounts`, 2, 3, COMPACTED_CONFIGS)] : []
@@ -52,7 +64,8 @@ export const startClients = async (
 
   const first = { topic: pairs.name, partition: 0 }
   const lastSuccess = new Map<string, Instant>()
-  let [sent, transactions, isStopped, isThrottled] = [0, 0, false, false]
+  let [sent, transactions, isStopped] = [0, 0, false]
+  const throttled: string[] = []
 
   // After an error, the record may be stored or not. So the next try has a new id.
   const createId = (at: TopicPartition): string => {
@@ -94,6 +107,24 @@ export const startClients = async (
     for (const { at, id } of records) ledger.acknowledged.set(id, formatPartition(at))
   }
 
+  const setRate = (broker: string, rate: string | null) =>
+    write.kafka.alterConfigs({ type: 'broker', name: broker }, { [THROTTLE_KEY]: rate }, deadline())
+
+  /** Writes 6 MB, and lets this broker copy them only at this rate. */
+  const throttleCopy = async (at: TopicPartition, broker: number, bytesPerSecond: number): Promise<void> => {
+    for (let count = 0; count < 10; count += 1) await produce(at, deadline(), Buffer.alloc(600_000))
+    throttled.push(String(broker))
+    await setRate(String(broker), String(bytesPerSecond))
+    const replicas = { 'follower.replication.throttled.replicas': `${at.partition}:${broker}` }
+    await write.kafka.alterConfigs({ type: 'topic', name: at.topic }, replicas, deadline())
+  }
+
+  const moveTo = async (at: TopicPartition, replicas: readonly number[]): Promise<void> => {
+    ledger.reassigned.add(formatPartition(at))
+    const refused = await write.kafka.reassign([{ ...at, replicas }], deadline())
+    if (refused.size > 0) throw new Error(`no reassignment: ${[...refused.values()]}`)
+  }
+
   const repeat = async (name: string, request: (signal: AbortSignal) => Promise<void>): Promise<void> => {
     lastSuccess.set(name, 0)
     while (!isStopped) {
@@ -120,14 +151,16 @@ export const startClients = async (
       [...lastSuccess].flatMap(([name, at]) => (at < since ? name : [])),
     /** Moves a replica from broker 1 to 3, throttled to take about 20 s. */
     reassign: async (): Promise<void> => {
-      for (let count = 0; count < 10; count += 1) await produce(first, deadline(), Buffer.alloc(600_000))
-      isThrottled = true
-      ledger.reassigned.add(formatPartition(first))
-      await write.kafka.alterConfigs(THROTTLE.broker, { [THROTTLE.key]: '250000' }, deadline())
-      const throttled = { 'follower.replication.throttled.replicas': '0:3' }
-      await write.kafka.alterConfigs({ type: 'topic', name: pairs.name }, throttled, deadline())
-      const refused = await write.kafka.reassign([{ ...first, replicas: [3, 2] }], deadline())
-      if (refused.size > 0) throw new Error(`no reassignment: ${[...refused.values()]}`)
+      await throttleCopy(first, 3, 250_000)
+      await moveTo(first, [3, 2])
+    },
+    slowPartition: formatPartition(slow),
+    /** A copy of the slow topic to this broker then takes minutes. */
+    slowDownCopy: (broker: number) => throttleCopy(slow, broker, 20_000),
+    /** Gives the slow topic a second replica, and demands both for a write. */
+    raiseReplicas: async (replicas: readonly number[]): Promise<void> => {
+      await moveTo(slow, replicas)
+      await write.kafka.alterConfigs({ type: 'topic', name: slow.topic }, { [MIN_ISR_KEY]: '2' }, deadline())
     },
     stop: async (): Promise<void> => {
       isStopped = true
@@ -151,7 +184,7 @@ export const startClients = async (
       return ids
     },
     remove: async (): Promise<void> => {
-      if (isThrottled) await write.kafka.alterConfigs(THROTTLE.broker, { [THROTTLE.key]: null }, deadline())
+      for (const broker of throttled) await setRate(broker, null)
       await write.restore.deleteTopics(
         topics.map(({ name }) => name),
         deadline(),

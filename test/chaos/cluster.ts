@@ -73,6 +73,10 @@ export interface ChaosCluster {
   readonly hang: NodeAction
   readonly start: NodeAction
   readonly emptyDisk: NodeAction
+  /** Prepares an empty disk, so that its broker can start. */
+  readonly formatDisk: NodeAction
+  /** Writes a saved state to the backup store. kdr has a store only from then on. */
+  saveState(): Promise<unknown>
   /** Returns a function that puts today's disk back. */
   copyDisk(node: string): Promise<() => void>
   /** Removes the older segments of the partitions with these names. */

@@ -194,12 +194,7 @@ export const playEpisode = async (
   const ledger = new IncidentLedger(cluster.readDisks)
   const unclean = steps.find(({ action }) => action === 'unclean')
   if (unclean !== undefined) await cluster.configure(unclean.args, UNCLEAN_ELECTION_KEY, 'true')
-  const clients = await startClients(
-    cluster,
-    ledger,
-    prefix,
-    steps.map(({ action }) => action),
-  )
+  const clients = await startClients(cluster, ledger, prefix, steps)
   let release = (): unknown => null
   try {
     const before = await waitForHealth(cluster, clients, seconds(120))

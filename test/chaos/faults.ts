@@ -1,7 +1,7 @@
 // Plays the steps of a plan on a cluster, and makes the repairs by hand that a broken machine needs.
 import type { SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { errorMessage } from '../../src/errors.ts'
-import { MIN_ISR_KEY, UNCLEAN_ELECTION_KEY } from '../../src/model/partitions.ts'
+import { formatPartition, MIN_ISR_KEY, UNCLEAN_ELECTION_KEY } from '../../src/model/partitions.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { seconds } from '../../src/units.ts'
 import type { ChaosClients } from './clients.ts'
@@ -17,6 +17,7 @@ const NETWORK_REPAIR_PATTERN = /network|firewall/i
 const HEALED_AFTER_MS = seconds(3)
 /** A leader removes a silent follower from the ISR after at most 1.5 times replica.lag.time.max.ms. */
 const ISR_SHRINK_MS = seconds(47)
+const SESSION_END_MS = seconds(11)
 /** A controller gives up a connection attempt after at most 30 s plus a fifth, and only then makes the next one. */
 const CONTROLLER_RECONNECT_MS = seconds(40)
 
@@ -82,6 +83,33 @@ export const prepareFaults = async (
     await clock.sleep(ISR_SHRINK_MS)
   }
 
+  /** Waits until the broker has a part of the slow partition, and is in sync in all others. */
+  const waitForPartialCopy = async (broker: number): Promise<void> => {
+    const isReady = async (): Promise<boolean> => {
+      const { partitions } = await cluster.ports.kafka.metadata(clock.deadline(seconds(10)))
+      const behind = [...partitions.rows()].filter(({ isr, replicas }) => isr.length < replicas.length)
+      const copy = cluster.readDisks().find((at) => at.broker === broker && at.partition === clients.slowPartition)
+      return behind.map(formatPartition).join() === clients.slowPartition && (copy?.end ?? 0) > 0
+    }
+    const wait = { until: Boolean, every: 500, timeout: seconds(120) }
+    if (!(await poll(clock, () => isReady().catch(() => false), wait))) throw new Error('no partial copy')
+  }
+  const recopy = async ([node = '']: readonly string[]): Promise<void> => {
+    await clients.slowDownCopy(toNodeNumber(node))
+    await replaceDisks(true)([node])
+    await clock.sleep(SESSION_END_MS)
+    await cluster.formatDisk(node)
+    wiped.delete(node)
+    await cluster.start(node)
+    await waitForPartialCopy(toNodeNumber(node))
+  }
+  const raise = async (nodes: readonly string[]): Promise<void> => {
+    const [added = 0, first = 0] = nodes.map(toNodeNumber)
+    await clients.slowDownCopy(added)
+    await clients.raiseReplicas([first, added])
+    await waitForPartialCopy(added)
+  }
+
   const watchHealing = async (node: string, strikesBefore: number): Promise<void> => {
     const uid = await cluster.readUid(node)
     const isSame = async () => (await cluster.readUid(node)) === uid && countStrikes(node) === strikesBefore
@@ -141,6 +169,9 @@ export const prepareFaults = async (
       })
     }),
     reassign: clients.reassign,
+    recopy,
+    raise,
+    save: cluster.saveState,
     isolate,
     restart: onEach(restart),
     minisr: (args) => lowerMinIsr(args).catch((error) => log(`min.insync.replicas stays: ${errorMessage(error)}`)),

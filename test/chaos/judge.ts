@@ -79,6 +79,30 @@ export const judgeStatedLoss = (events: readonly RunEvent[], balance: LedgerBala
     }),
   )
 
+/**
+ * No question before an unclean election gives an upper limit below the loss, and no later ending does. That holds
+ * even for a loss without a trace: there, kdr must give no limit.
+ */
+const judgeLossLimits = (events: readonly RunEvent[], { lost }: LedgerBalance): readonly string[] => {
+  const counts = countByPartition(lost)
+  const asked = new Set<string>()
+  const judgeLimit = (where: string, partition: string, limit: number | null) =>
+    limit !== null && limit < (counts.get(partition) ?? 0)
+      ? `false limit: ${where} says ${limit} of ${partition}, but ${counts.get(partition)} are lost`
+      : []
+
+  return unique(
+    events.flatMap((event) => {
+      const details = event.type === 'gate.asked' ? (event.gate.details ?? []) : []
+      for (const { partition } of details) asked.add(partition)
+      const loss = event.type === 'run.finished' ? event.verdict?.loss : undefined
+      return loss?.kind === 'none' || loss?.kind === 'exact'
+        ? [...asked].flatMap((partition) => judgeLimit('the ending', partition, loss.partitions[partition] ?? 0))
+        : details.flatMap(({ partition, maxRecords }) => judgeLimit('the question', partition, maxRecords))
+    }),
+  )
+}
+
 /** A run must not fail like an earlier one, and no wait lasts until its deadline. */
 const judgeProgress = (events: readonly RunEvent[]): readonly string[] => {
   const failures = listRunEndings(events).flatMap(({ verdict, outcome, why }) =>
@@ -103,6 +127,7 @@ export const judgeIncident = ({ events, balance, broken }: IncidentFacts): reado
   compact([
     ...judgeKeptRecords(balance),
     ...judgeStatedLoss(events, balance),
+    ...judgeLossLimits(events, balance),
     ...judgeProgress(events),
     broken.length > 0 && `not healthy: ${broken.join(', ')}`,
   ])

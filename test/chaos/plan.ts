@@ -15,6 +15,8 @@ export const ALL_NODES = [...BROKER_NODES, ...QUORUM_NODES]
  * - `restart` is a supervisor that starts a killed node. `start` is a colleague who starts a broker by hand.
  * - `unclean` puts unclean.leader.election.enable=true into the files of these nodes, before the clients begin.
  * - `minisr:topics` and `minisr:cluster` are a colleague who lowers min.insync.replicas to 1 during the outage.
+ * - `recopy:b3,b2` gives b3 a new disk, and `raise:b3,b2` gives it a new replica. It then copies slowly from b2.
+ * - `save` stores a saved state, as a round of `kdr protect` does.
  * - `transact` and `compact` add clients that use transactions, and that delete keys of a compacted topic.
  */
 const PLAN_ACTIONS = [
@@ -30,6 +32,9 @@ const PLAN_ACTIONS = [
   'isolate',
   'restart',
   'reassign',
+  'recopy',
+  'raise',
+  'save',
   'transact',
   'compact',
   'unclean',
@@ -159,8 +164,29 @@ const addSettings = (seed: number, before: readonly string[], during: readonly s
   ]
 }
 
+/** The share of seeds in which the last in-sync replica loses its disk, so that kdr has to elect another. */
+const LAST_COPY_CHANCE = 0.2
+
+/** Before that loss, another replica is still being copied, or both others have failed. Any moment may be saved. */
+const drawLastCopyLoss = (random: SeededRandom): string => {
+  const [last, first, second] = pickSeveral(random, BROKER_NODES, 3)
+  const drawFailure = (node?: string) =>
+    `${pickRandom(random, ['kill', 'kill', 'stop', 'rollback', 'blackout'])}:${node} wait:11`
+  const before = pickRandom(random, [
+    [`recopy:${first},${last}`],
+    [`raise:${first},${last}`],
+    [drawFailure(first), drawFailure(second)],
+  ])
+  const faults = [...before, `wipe:${last} wait:${pickRandom(random, PAUSES_SECONDS)}`]
+  const during = random.next() < 0.3 ? [`@${random.between(0, 8)}:killkdr`] : []
+  return [...faults.flatMap((fault) => (random.next() < 0.5 ? ['save', fault] : fault)), ...during].join(' ')
+}
+
 /** One to three faults, of which the last may come during the recovery. */
 export const drawPlan = (seed: number): string => {
+  const lastCopy = createSeededRandom(seed, 'last copy')
+  if (lastCopy.next() < LAST_COPY_CHANCE) return drawLastCopyLoss(lastCopy)
+
   const random = createSeededRandom(seed, 'plan')
   const count = pickRandom(random, [1, 2, 2, 3, 3])
   const during = count > 1 && random.next() < 0.45 ? [drawFaultDuringRun(random)] : []

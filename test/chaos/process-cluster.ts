@@ -1,7 +1,7 @@
 // A lab of real Kafka processes for episodes, recovered by the built kdr.
 import { type ChildProcess, execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { appendFileSync, mkdtempSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdirSync, mkdtempSync, writeFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
@@ -146,7 +146,9 @@ export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluste
   const getDisk = (node: string) => find(node).dataDirs[0] as string
   const env = { XDG_STATE_HOME: folder, KDR_CONFIG: path.join(folder, 'kdr.yaml') }
   const settings = { platform: { process: { state } }, stability: { interval: '2s' } }
-  writeFileSync(env.KDR_CONFIG, JSON.stringify({ default: CLUSTER, clusters: { [CLUSTER]: settings } }))
+  const writeConfig = (more = {}) =>
+    writeFileSync(env.KDR_CONFIG, JSON.stringify({ default: CLUSTER, clusters: { [CLUSTER]: settings }, ...more }))
+  writeConfig()
   let kdr: ChildProcess | undefined
   let bootedAt: Instant | undefined
   return {
@@ -192,6 +194,16 @@ export const openProcessCluster = (lab: ProcessLab, folder: string): ChaosCluste
     start: (node) =>
       startNodeProcess(find(node), { name: node, uid: null }, newDeadline()).catch(onCode(null, 'member-changed')),
     emptyDisk: (node) => emptyLabFolder(getDisk(node), ['myid']),
+    formatDisk: async (node) => {
+      const [tool, ...args] = find(node).format ?? []
+      if (tool !== undefined) await promisify(execFile)(tool, args)
+    },
+    saveState: () => {
+      const store = path.join(folder, 'store')
+      mkdirSync(store, { recursive: true })
+      writeConfig({ backup: { store } })
+      return sandbox.kdr(['assess', '--save'], { env })
+    },
     copyDisk: async (node) => {
       const copy = mkdtempSync(path.join(sandbox.home, 'disk-'))
       await sendSignal(find(node), 'SIGSTOP')

@@ -4,6 +4,7 @@ import { emptySimDisk } from '../../src/adapters/simulated/disks.ts'
 import { pauseSimNode, terminateSimNode } from '../../src/adapters/simulated/lifecycle.ts'
 import { getProcessUid, isNodeUp, type SimNode, type SimRecord } from '../../src/adapters/simulated/state.ts'
 import { classifyTransactions } from '../../src/adapters/simulated/transactions.ts'
+import { writeSavedSurvey } from '../../src/backup/saved-surveys.ts'
 import { compact } from '../../src/collections.ts'
 import { parsePartitionRanges } from '../../src/engine/accepted-loss.ts'
 import { createGrantApprover } from '../../src/engine/approval.ts'
@@ -14,7 +15,10 @@ import { resolveScenario } from '../../src/operations/recover/options.ts'
 import { poll } from '../../src/ports/retry.ts'
 import type { RunLock } from '../../src/ports/run-store.ts'
 import { loadRunbook } from '../../src/scenarios/shared/scenario.ts'
+import { takeSavedSurvey } from '../../src/survey/saved-survey.ts'
 import { seconds } from '../../src/units.ts'
+import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
+import { NO_ABORT } from '../helpers/no-abort.ts'
 import { getDisasters } from '../simulated/disasters.ts'
 import { composeRealRun } from '../simulated/harness.ts'
 import { recoverAlone } from '../simulated/recover-alone.ts'
@@ -85,6 +89,7 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     (BROKER_NODES.includes(node) ? state.brokers : state.ensemble.nodes)[toNodeNumber(node) - 1] as SimNode
   const kill = (node: string) => disasters.cutPower([find(node).name])
   let kdr = { life: simulation.beside(), isKilled: false }
+  let store: MemoryStore | undefined
   return {
     ports: simulation.ports,
     write: simulation.write,
@@ -113,6 +118,12 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
     hang: (node) => pauseSimNode(state, find(node)),
     start: (node) => disasters.revive(find(node).name),
     emptyDisk: (node) => emptySimDisk(state, find(node)),
+    formatDisk: (node) => disasters.format(find(node).name),
+    saveState: async () => {
+      store ??= createMemoryStore()
+      const saved = await takeSavedSurvey(simulation.ports, { cluster: state.name, timeout: seconds(30) }, NO_ABORT)
+      await writeSavedSurvey(store, saved, NO_ABORT)
+    },
     copyDisk: async (node) => disasters.copyDisk(find(node).name),
     removeOldSegments: (node, isChosen) => {
       for (const [{ topic, index }, log] of state.disks.get(find(node).id) ?? [])
@@ -134,7 +145,11 @@ export const openSimulatedCluster = (simulation: Simulation): ChaosCluster => {
       const given = { approver: toApprover(flags, state.name), takeOver: flags.takeOver, events, lock }
       try {
         if (flags.repairsPartitions) return await recoverPartitions(life, given)
-        const { end, exit, state: last } = await recoverAlone({ ...life, beside: () => life }, given)
+        const {
+          end,
+          exit,
+          state: last,
+        } = await recoverAlone({ ...life, beside: () => life }, { ...given, backups: store })
         const diagnosis = spellCommands([last.diagnosis.because, ...last.view.next, last.diagnosis.instead]).join(' ')
         return { end, exitCode: EXIT_CODES[exit].code, diagnosis, next: last.view.next }
       } catch (error) {

@@ -1,22 +1,24 @@
 import { toDiagnosedState } from '../../src/cli/commands/recover/loop.ts'
+import { omitUndefined } from '../../src/collections.ts'
 import type { RunEvent } from '../../src/engine/events.ts'
 import { findIncidentRuns, readLossSoFar } from '../../src/engine/incident.ts'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { isLossFound } from '../../src/model/loss.ts'
 import { resolveScenario } from '../../src/operations/recover/options.ts'
 import { verifyWrites } from '../../src/operations/verify.ts'
+import type { BackupStore } from '../../src/ports/backup-store.ts'
 import { recoverUntilHealthy } from '../../src/scenarios/shared/recovery-loop.ts'
 import { loadRunbook, type RecoveryOptions } from '../../src/scenarios/shared/scenario.ts'
 import { seconds } from '../../src/units.ts'
 import { readDiagnosisView } from './diagnose-screen.ts'
 import { composeRealRun } from './harness.ts'
-import { openPorts, operate } from './operations.ts'
+import { openPorts, operate, withSurroundings } from './operations.ts'
 import type { Simulation } from './simulation.ts'
 
-/** `given` applies to every run. `beforeRun` happens between a diagnosis and its run. */
+/** `given` applies to every run, and `backups` is their store. `beforeRun` happens between a diagnosis and its run. */
 export const recoverAlone = (
   simulation: Simulation,
-  given: Partial<RunDeps<RecoveryOptions>> = {},
+  { backups, ...given }: Partial<RunDeps<RecoveryOptions>> & { readonly backups?: BackupStore | undefined } = {},
   beforeRun?: () => Promise<void>,
   diagnose = readDiagnosisView,
 ) =>
@@ -30,7 +32,7 @@ export const recoverAlone = (
       await beforeRun?.()
       const events: RunEvent[] = []
       const deps = composeRealRun(simulation.beside(), {
-        scenario: await loadRunbook(resolveScenario(scenario)),
+        scenario: withSurroundings(await loadRunbook(resolveScenario(scenario)), omitUndefined({ backups })),
         pace: { poll: seconds(5), heartbeat: seconds(60) },
         mode: 'scripted',
         ...given,

@@ -236,6 +236,13 @@ const isFetchBlocked = (cluster: SimCluster, partition: SimPartition, id: number
   return true
 }
 
+/** A throttle counts the bytes that were fetched, so it lets the first fetch of an empty follower through. */
+const fetchBeforeThrottle = (cluster: SimCluster, partition: SimPartition, id: number): void => {
+  const { records } = cluster.getLog(id, partition)
+  if (records.length === 0 && cluster.areConnected(id, partition.leader) && isThrottled(cluster, partition, id))
+    records.push(...cluster.getLog(partition.leader, partition).records.slice(0, 1))
+}
+
 /** Lets a follower copy the leader's log and join the ISR, if that is still possible after its delay. */
 const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): void => {
   const exists =
@@ -251,7 +258,10 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
     return
   }
 
-  if (isFetchBlocked(cluster, partition, id)) return
+  if (isFetchBlocked(cluster, partition, id)) {
+    fetchBeforeThrottle(cluster, partition, id)
+    return
+  }
   cluster.getLog(id, partition).follow(cluster.getLog(partition.leader, partition), cluster.now)
   applyLeaderChange(cluster, partition, { leader: partition.leader, isr: [...partition.isr, id] })
   completeReassignment(cluster, partition)

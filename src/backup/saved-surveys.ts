@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import * as v from 'valibot'
-import { compact, sumBy, unique } from '../collections.ts'
+import { compact, omitUndefined, sumBy, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { advise, kdrNext } from '../model/advice.ts'
 import { isMirrorStateTopic } from '../model/pair/mirror.ts'
@@ -54,6 +54,8 @@ const savedSurveySchema = v.object({
     lastStable: offsetColumnSchema,
     leaderEpoch: v.array(v.nullable(countSchema)),
     lastTimestamp: v.array(v.nullable(v.pipe(v.number(), v.safeInteger()))),
+    replicas: v.optional(v.array(v.array(countSchema))),
+    isr: v.optional(v.array(v.array(countSchema))),
   }),
   groups: v.nullable(
     v.array(
@@ -102,7 +104,7 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
   const count = sumBy(rest.topics, (topic) => topic.partitions)
 
   for (const [name, column] of Object.entries(partitions))
-    if (column.length !== count)
+    if (column !== undefined && column.length !== count)
       throw invalidSurveyError(where, `partitions.${name} has ${column.length} values for ${count} partitions`)
 
   return {
@@ -114,6 +116,7 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
       lastStable: parseOffsetColumn(partitions.lastStable),
       leaderEpoch: partitions.leaderEpoch,
       lastTimestamp: partitions.lastTimestamp,
+      ...omitUndefined({ replicas: partitions.replicas, isr: partitions.isr }),
     },
     groups: groups === null ? null : groups.map(toSavedGroup),
   }

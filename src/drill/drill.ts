@@ -138,7 +138,7 @@ export const runDrill = async (request: DrillRequest): Promise<DrillReport> => {
     const { choices = {}, store = null, rebuild } = backedUp ?? prepared ?? {}
     const world = await request.operations.openWorld('write')
     const run = await recover(
-      { scenario: request.scenario, choices, onEvent, faultAt },
+      { scenario: request.scenario, choices, onEvent, faultAt, stateBeforeFault: surveyBeforeFault },
       {
         ...onOpenWorld(request.operations, { ...world, settings: { ...world.settings, ...(rebuild && { rebuild }) } }),
         stores: toOnlyStore(store),

@@ -78,3 +78,29 @@ export const formatIdRanges = (ids: readonly number[]): readonly string[] => {
   }
   return ranges.map(({ from, to }) => (from === to ? `${from}` : `${from}-${to}`))
 }
+
+/**
+ * Collects the losses that the operator has accepted. The loss of an election counts only once kdr begins it: a
+ * partition may get a leader while kdr waits for the answer.
+ */
+export class AcceptedLosses {
+  /** Partitions such as `orders-3`, or `all`. */
+  readonly partitions: Set<string>
+  /** The partitions of approved elections that have not begun, by the key of their step. */
+  readonly #approved = new Map<string, readonly string[]>()
+
+  constructor(partitions: Iterable<string> = []) {
+    this.partitions = new Set(partitions)
+  }
+
+  noteApproval(key: string, gate: Gate): void {
+    // Only the question before elections has details.
+    if (gate.details !== undefined) this.#approved.set(key, listGateLosses(gate))
+    else for (const name of listGateLosses(gate)) this.partitions.add(name)
+  }
+
+  noteIntent(key: string): void {
+    for (const name of this.#approved.get(key) ?? []) this.partitions.add(name)
+    this.#approved.delete(key)
+  }
+}

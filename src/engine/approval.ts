@@ -19,7 +19,7 @@ import {
 import { getGuardName } from '../model/guards.ts'
 import type { CommandSelection } from '../model/kdr-command.ts'
 import type { Survey } from '../model/survey.ts'
-import { ALL_PARTITIONS, formatPartitionRanges, listGateLosses, mergeAcceptLossFlags } from './accepted-loss.ts'
+import { ALL_PARTITIONS, formatPartitionRanges, mergeAcceptLossFlags } from './accepted-loss.ts'
 import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import type { RunContext } from './context.ts'
@@ -553,7 +553,7 @@ export const askAtGate = async (
 
   signal.throwIfAborted()
   if (approved) {
-    for (const name of listGateLosses(gate)) context.lossAccepted.add(name)
+    context.acceptedLosses.noteApproval(key, gate)
     return true
   }
 

@@ -23,6 +23,7 @@ import { DEFAULT_STALL_TIMEOUT_MS } from '../ports/retry.ts'
 import type { AcquiredLock, RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
+import { AcceptedLosses } from './accepted-loss.ts'
 import { AnswerLog } from './answer-log.ts'
 import { listCutOffSets } from './cut-off-sets.ts'
 import { type DownNodes, listDownNodes } from './down-nodes.ts'
@@ -382,6 +383,8 @@ export class RunContext {
   readonly proved: Map<string, Instant>
   /** True once the last proof is done. The recovery time is measured up to that moment. */
   clockStopped: boolean
+  /** The state of the watch that follows the last proof, or null until it begins. */
+  finalWatch: 'unfinished' | 'passed' | null = null
   /**
    * Continues to measure the recovery time after the proofs were discarded. `watchRto` in runner.ts sets this function.
    */
@@ -392,8 +395,7 @@ export class RunContext {
    * The length of the period whose records are lost, from the last step that reported one. It is null if no step has.
    */
   lostWindow: Known<Millis> | null
-  /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
-  readonly lossAccepted: Set<string>
+  readonly acceptedLosses: AcceptedLosses
   /**
    * The follow-up work that the accepted losses cause. It is printed only if the run ends early, because a complete run
    * checks the consumer groups again.
@@ -427,7 +429,7 @@ export class RunContext {
     this.proved = new Map(past.proved)
     this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
     this.skipped = new Map([...past.skipped].filter(([key]) => !isOwnStepKey(key)))
-    this.lossAccepted = new Set(past.lossAccepted)
+    this.acceptedLosses = new AcceptedLosses(past.lossAccepted)
 
     const thisRun = { run: past.run, lines: readJournal(folder).lines }
     this.losses = new LossLedger([...earlier, thisRun], thisRun.run)
@@ -469,7 +471,7 @@ export class RunContext {
       folder: folder.path,
       findRunToResume: () => (this.changed ? folder.id : null),
       listCutOffSets: () => listCutOffSets(thisRun.lines),
-      incident: openIncidentLog(journal, this.losses, thisRun, earlier),
+      incident: openIncidentLog(journal, this.losses, thisRun, earlier, () => readJournal(folder).lines),
       survey: async (aspects) => {
         const now = await readOnlyWorld.survey(aspects)
         this.samples.take(now)

@@ -275,14 +275,23 @@ export const involvesLostData = (runs: readonly IncidentRun[]): boolean =>
 /**
  * Opens the log through which steps read and record the baselines and losses of the incident. `own` is the current
  * run's journal from before this resume. The results of its steps are not listed as baselines, because the engine hands
- * them back to those steps directly.
+ * them back to those steps directly. `readOwnLines` reads that journal as it is now.
  */
 export const openIncidentLog = (
   journal: Journal,
   ledger: LossLedger,
   own: IncidentRun,
   earlier: readonly IncidentRun[],
+  readOwnLines: () => readonly JournalLine[],
 ): IncidentLog => ({
+  listChanges: (step) =>
+    [...earlier, { run: own.run, lines: readOwnLines() }].flatMap(({ run, lines }) =>
+      lines.flatMap((line) =>
+        (line.type === 'step.intent' || line.type === 'step.settled') && line.step === step
+          ? [{ target: line.target, isDone: line.type === 'step.settled', isOwn: run === own.run }]
+          : [],
+      ),
+    ),
   listBaselines: (steps) =>
     [...earlier, own].flatMap(({ run, lines }) => {
       const hasChanged = lines.some((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))
@@ -315,6 +324,7 @@ export const openIncidentLog = (
  * `ofRun`. For `--dry-run` there is no real run, and nothing is stored.
  */
 export const toRehearsalIncidentLog = (ofRun: IncidentLog | undefined): IncidentLog => ({
+  listChanges: () => [],
   listBaselines: (steps) => ofRun?.listBaselines(steps) ?? [],
   keepBaseline: (baseline, { showsLoss }) => {
     if (showsLoss) ofRun?.keepBaseline(baseline, { isDecision: false, showsLoss })

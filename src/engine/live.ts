@@ -163,6 +163,7 @@ const MAX_QUOTA_WAITS = 10
  */
 const runStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
   const { journal, deps } = context
+  if (step.proves === 'stability' && context.clockStopped) context.finalWatch = 'unfinished'
   journal.show({
     type: 'step.started',
     step: step.id,
@@ -501,6 +502,7 @@ export const recordIntent = (
     ...(step.startsNode && { startsNode: step.startsNode(target) }),
   })
 
+  context.acceptedLosses.noteIntent(key)
   context.open.set(key, target)
   context.hasActed = true
   registerUndo(context, step)

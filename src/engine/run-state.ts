@@ -12,7 +12,7 @@ import type { RecoveryObjectives } from '../model/objectives.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
 import type { Opening, StepFindings } from '../model/verdict.ts'
 import { type Instant, parseInstant } from '../units.ts'
-import { changesCluster, listGateLosses } from './accepted-loss.ts'
+import { AcceptedLosses, changesCluster } from './accepted-loss.ts'
 import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
@@ -96,7 +96,7 @@ const createRunStateDraft = () => ({
   hasChangedCluster: false,
   changedAt: null as RunState['changedAt'],
   gapAt: null as RunState['gapAt'],
-  lossAccepted: new Set<string>(),
+  acceptedLosses: new AcceptedLosses(),
   lossSeconds: undefined as RunState['lossSeconds'],
   /** The last gate that kdr has opened. */
   asked: null as Gate | null,
@@ -134,6 +134,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
   const draft = createRunStateDraft()
   for (const line of lines) applyJournalLine(draft, line)
   const { run, scenario, identity, cluster, options, planDigest, ownSteps = [] } = first
+  const { acceptedLosses } = draft
   const settled = lines.filter((line) => line.type === 'step.settled')
   return {
     run,
@@ -153,6 +154,7 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
     startedAt: parseInstant(first.at),
     alerts: listOpenedAlerts(lines, run),
     opened: listOpenings(lines),
+    lossAccepted: acceptedLosses.partitions,
     isResumed: lines.some(({ type }) => type === 'run.resumed'),
     passed: new Set([...settled, ...lines.filter((line) => line.type === 'step.nothing')].map(({ key }) => key)),
     findings: new Map(
@@ -191,10 +193,10 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       draft.asked = line.gate
       return
     case 'gate.answered':
-      if (line.approved && draft.asked !== null)
-        for (const name of listGateLosses(draft.asked)) draft.lossAccepted.add(name)
+      if (line.approved && draft.asked !== null) draft.acceptedLosses.noteApproval(line.key, draft.asked)
       return
     case 'step.intent':
+      draft.acceptedLosses.noteIntent(line.key)
       if (!isHarmlessEffect(line.effect)) {
         draft.changed = true
         draft.hasChangedCluster ||= changesCluster(line)

@@ -10,7 +10,7 @@ import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import { isKnownAs, type Known, valueForDisplay } from '../model/known.ts'
 import { buildLossFinding, decideLoss, type Loss, type LossFinding } from '../model/loss.ts'
 import { DIAGNOSIS_ASPECTS } from '../model/survey.ts'
-import { buildVerdict, type Shortfall } from '../model/verdict.ts'
+import { buildVerdict, type RunVerdict, type Shortfall, SIGNAL_EXITS, UNFINISHED_WATCH } from '../model/verdict.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import type { RunContext } from './context.ts'
@@ -81,7 +81,7 @@ const measureRun = (context: RunContext, shortfalls: readonly Shortfall[], isTim
     rtoSeconds: recoveredAt === null || !isTimed ? null : (recoveredAt - past.startedAt) / 1000,
     rpoRecords: shortfallRecords > (provenRecords ?? 0) ? shortfallRecords : provenRecords,
     rpoSeconds: provenPeriod === null ? null : provenPeriod / 1000,
-    lossAccepted: [...context.lossAccepted],
+    lossAccepted: [...context.acceptedLosses.partitions],
   }
 }
 
@@ -99,10 +99,10 @@ const getLossWindow = ({
 
 /** Tells whether the RPO is missed. A lost period within the objective also misses it, unless it was accepted. */
 const missesRpo = (context: RunContext, records: number | null): boolean => {
-  const { deps, lossAccepted } = context
+  const { deps, acceptedLosses } = context
   const window = getLossWindow(context)
   if (window?.lost.known === true && window.lost.value > 0)
-    return window.lost.value > window.target || lossAccepted.size === 0
+    return window.lost.value > window.target || acceptedLosses.partitions.size === 0
   return (records ?? 0) > deps.scenario.objectives.rpoRecords
 }
 
@@ -121,7 +121,7 @@ const describeUnknownLoss = ({ records }: Loss, why: string): string =>
 const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
-  const acceptance = context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'
+  const acceptance = context.acceptedLosses.partitions.size === 0 ? '; no one accepted this loss' : ', as accepted'
   return `; the records of ${formatPeriod(context, window.lost.value)} are lost${acceptance}`
 }
 
@@ -134,19 +134,25 @@ const describeShortfalls = (all: readonly Shortfall[]): string => {
   )
 }
 
-/** Judges a run whose verification has passed. It may still have missed an objective, or be incomplete. */
-const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun => {
-  const { declinedSteps, deps } = context
-  const findings = collectFindings(context)
-  const measured = measureRun(context, findings.shortfalls, true)
-  const loss = decideLoss({ findings: listLossFindings(context), shortfalls: findings.shortfalls, isComplete: true })
+/** Measures the time and the loss of a run whose verification has passed, and compares them with the objectives. */
+const measureVerifiedRun = (context: RunContext, shortfalls: readonly Shortfall[]) => {
+  const measured = measureRun(context, shortfalls, true)
+  const loss = decideLoss({ findings: listLossFindings(context), shortfalls, isComplete: true })
 
   // A resume could not find out more about the loss. An objective that is not shown to be met counts as missed.
   const unknownLoss = explainUnknownLoss(context, loss)
   const missedTargets = compact<'rto' | 'rpo'>([
-    (measured.rtoSeconds ?? 0) * 1000 > deps.scenario.objectives.rto && 'rto',
+    (measured.rtoSeconds ?? 0) * 1000 > context.deps.scenario.objectives.rto && 'rto',
     (unknownLoss !== null || missesRpo(context, measured.rpoRecords)) && 'rpo',
   ])
+  return { measured, loss, unknownLoss, missedTargets }
+}
+
+/** Judges a run whose verification has passed. It may still have missed an objective, or be incomplete. */
+const judgeVerifiedRun = (context: RunContext, examined: Evidence): JudgedRun => {
+  const { declinedSteps } = context
+  const findings = collectFindings(context)
+  const { measured, loss, unknownLoss, missedTargets } = measureVerifiedRun(context, findings.shortfalls)
 
   const unacceptedShortfalls = findings.shortfalls.filter(({ accepted }) => !accepted)
   const isRestoreComplete = unacceptedShortfalls.length === 0
@@ -233,6 +239,16 @@ const toHalt = (context: RunContext, error: unknown): RunHalt => {
   return context.changed ? halt('stopped', 'stopped') : halt('failed', 'failed')
 }
 
+/**
+ * Says how far the final watch had come, if a signal has ended a run that was verified and had met no failure since.
+ * Returns null for any other early end.
+ */
+const findFinalWatch = (context: RunContext, { cause }: RunVerdict): RunVerdict['finalWatch'] | null => {
+  const { finalWatch, examined, skipped, failure } = context
+  const isSignal = cause !== null && cause in SIGNAL_EXITS
+  return isSignal && examined !== null && skipped.size === 0 && failure === null ? finalWatch : null
+}
+
 /** Judges a run that `error` has ended early. */
 export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun => {
   const { outcome, exit, message: why, hint, verdict } = toHalt(context, error)
@@ -241,6 +257,16 @@ export const judgeHaltedRun = (context: RunContext, error: unknown): JudgedRun =
   const hasCheckedGroups = collected.followUps?.some(({ kind }) => kind !== undefined) === true
   const followUps = [...(collected.followUps ?? []), ...(hasCheckedGroups ? [] : context.lossFollowUps)]
   const findings = { ...collected, ...(followUps.length > 0 && { followUps }) }
+
+  // The verification has measured the time and the loss, and the watch cannot change them.
+  const finalWatch = findFinalWatch(context, verdict)
+  if (finalWatch) {
+    const { measured, loss, unknownLoss, missedTargets } = measureVerifiedRun(context, findings.shortfalls)
+    const coverage = compact([...findings.coverage, finalWatch === 'unfinished' && UNFINISHED_WATCH])
+    const detail = unknownLoss && describeUnknownLoss(loss, unknownLoss)
+    const verified = { ...verdict, ...findings, detail, coverage, loss, missedTargets, finalWatch }
+    return { outcome, examined: null, exit, ...measured, why, hint, verdict: verified }
+  }
 
   // A run that ends before its last verification has no recovery time, because earlier ones cover only a part.
   const measured = measureRun(context, findings.shortfalls, context.clockStopped)
@@ -299,13 +325,14 @@ export const addIncidentTime = (
   earlier: readonly IncidentRun[] = [],
 ): JudgedRun => {
   if (end.verdict.cause === 'nothing-to-recover') return end
-  const verifiedAfter = hasPassedChecks(end) ? end.rtoSeconds : null
+  const isStoppedLate = end.verdict.finalWatch !== undefined
+  const verifiedAfter = hasPassedChecks(end) || isStoppedLate ? end.rtoSeconds : null
   const running = (last ? valueForDisplay(last.members, []) : []).filter(({ state }) => isKnownAs(state, 'running'))
   const otherRuns = earlier.map(({ lines }) => lines)
   const incidentTime = measureIncident(tryReadJournal(folder).lines, otherRuns, {
     seconds: verifiedAfter ?? (deps.ports.clock.now() - past.startedAt) / 1000,
     running: verifiedAfter === null ? null : running.map(({ name }) => name),
-    isOver: end.verdict.incident?.over !== false,
+    isOver: isStoppedLate || end.verdict.incident?.over !== false,
   })
   return { ...end, verdict: { ...end.verdict, ...omitUndefined({ incidentTime }) } }
 }

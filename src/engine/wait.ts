@@ -333,6 +333,8 @@ export const settleStep = async (
   })
   context.open.delete(key)
 
+  if (step.proves === 'stability' && context.finalWatch !== null) context.finalWatch = 'passed'
+
   // This step has proved the recovery. If an earlier process had already proved it, that earlier time counts.
   if (step.proves !== 'recovery') return
   context.recoveredAt = context.proved.get(step.id) ?? clock.now()

@@ -359,6 +359,11 @@ export interface ReplicaOnDisk {
   readonly producerId: bigint | null
   /** When the last segment was last changed. Omitted: not known. */
   readonly modifiedAt?: Instant
+  /**
+   * Since when the folder is on this disk, by the times of partition.metadata, which a broker writes once. A copy of
+   * the file is new if the file system says when it was created. Omitted: not known.
+   */
+  readonly createdAt?: Instant
   /** The high watermark checkpoint names the partition, but the log directory has no folder with a segment of it. */
   readonly missing?: true
   /** Set if the log directory has no mark of a clean shutdown: the broker has crashed, or it runs. */

@@ -1,6 +1,7 @@
 // Defines a saved survey, which is a file with the state of a cluster at one moment: the start and end of every log,
 // the topic ids, and the committed offsets of consumer groups. kdr later counts lost records against it. It is saved
 // every minute, so it is kept small: each field of the partitions is one array, ordered by topic and partition number.
+import { omitUndefined } from '../collections.ts'
 import { formatInstant, type Instant } from '../units.ts'
 import { withChecksum } from './formats/checksum.ts'
 
@@ -37,6 +38,12 @@ interface SavedValues {
   readonly lastTimestamp: Instant | null
 }
 
+/** The brokers of each partition, and those in sync. An older kdr saved neither, and a backup has neither. */
+interface SavedAssignments {
+  readonly replicas?: readonly (readonly number[])[] | undefined
+  readonly isr?: readonly (readonly number[])[] | undefined
+}
+
 export interface SavedOffset {
   readonly topic: string
   readonly partition: number
@@ -70,7 +77,7 @@ export interface SavedSurvey {
   readonly transactions: boolean | null
   readonly topics: readonly SavedTopic[]
   /** One value for each partition. */
-  readonly columns: { readonly [Column in keyof SavedValues]: readonly SavedValues[Column][] }
+  readonly columns: { readonly [Column in keyof SavedValues]: readonly SavedValues[Column][] } & SavedAssignments
   /** The consumer groups, or null if they could not be read. */
   readonly groups: readonly SavedGroupState[] | null
   /** What could not be read, as text. */
@@ -141,6 +148,7 @@ export const serializeSavedSurvey = (survey: SavedSurvey): string => {
       lastStable: columns.lastStable.map(formatOffset),
       leaderEpoch: columns.leaderEpoch,
       lastTimestamp: columns.lastTimestamp,
+      ...omitUndefined({ replicas: columns.replicas, isr: columns.isr }),
     },
     groups: groups === null ? null : groups.map(toGroupJson),
     missing,

@@ -35,6 +35,11 @@ export interface Coverage {
   readonly what: string
 }
 
+export const UNFINISHED_WATCH: Coverage = {
+  extent: 'nothing',
+  what: 'whether the cluster stays healthy (the watch was not finished)',
+}
+
 /** Topics and consumer groups that clients may use from now on. */
 export interface OpenedNames {
   readonly topics: readonly string[]
@@ -121,6 +126,11 @@ export interface RunVerdict {
   readonly coverage: readonly Coverage[]
   /** Set if nothing proves when the lost period ended. */
   readonly isLossUpperBound?: true
+  /**
+   * Set if a signal has ended the run during or after the watch that follows its verification. The time and the loss are
+   * then those of the verification.
+   */
+  readonly finalWatch?: 'unfinished' | 'passed'
   /** The work that is left for people. Omitted if there is none. */
   readonly followUps?: readonly FollowUp[]
   /** The temporary changes that are left. Set if a run that has changed something ends early, or abandons another. */

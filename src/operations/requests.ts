@@ -1,10 +1,12 @@
 // Defines what an operation is asked to do. A request has the operator's choices. A `RunPlan` says which run to
 // prepare, and comes either from a request or from the journal of a run to resume.
+
 import type { RestoreOptions } from '../backup/restore/options.ts'
 import type { AbandonOptions } from '../engine/abandonment.ts'
 import type { EventSink } from '../engine/events.ts'
 import type { TargetIdentity } from '../model/node.ts'
 import type { PairRunKind } from '../model/pair/pair.ts'
+import type { SavedSurvey } from '../model/saved-survey.ts'
 import type { RunLock, RunStore, TeamLock } from '../ports/run-store.ts'
 import type { RecoveryOptions, Scenario } from '../scenarios/shared/scenario.ts'
 
@@ -49,6 +51,8 @@ export interface RecoveryPlan {
   readonly choices: RecoveryChoices
   /** True in a dry run whose surveys show a failure that is only pretended. */
   readonly assumesFailure?: boolean | undefined
+  /** The state that a drill has saved just before its fault. It takes the place of those in the backup store. */
+  readonly stateBeforeFault?: SavedSurvey | undefined
   /** The backup store that a resumed run was given, if nothing else selects it. */
   readonly store?: string | undefined
   /** The operator confirms at a resume that the Connect workers are stopped. */

@@ -16,7 +16,8 @@ export interface TopicMetadata {
   /** Topic id as Kafka prints it (base64); null: the cluster has none. */
   readonly id: string | null
   readonly internal: boolean
-  readonly partitions: readonly Pick<PartitionRow, 'partition' | 'replicas' | 'leader' | 'leaderEpoch'>[]
+  readonly partitions: readonly (Pick<PartitionRow, 'partition' | 'replicas' | 'leader' | 'leaderEpoch'> &
+    Partial<Pick<PartitionRow, 'isr'>>)[]
 }
 
 export interface TopicListing extends Pick<MetadataView, 'clusterId' | 'brokers' | 'complete'> {

@@ -70,6 +70,15 @@ export interface ProgressUpdate {
   readonly activity?: string
 }
 
+/** A change that a run of the incident has begun. */
+export interface JournalledChange {
+  readonly target: unknown
+  /** kdr has seen the change work. */
+  readonly isDone: boolean
+  /** The current run has made it, perhaps before a resume. */
+  readonly isOwn: boolean
+}
+
 /** Hands facts about a loss from one run to the next, through their journals. */
 export interface IncidentLog {
   /**
@@ -77,6 +86,8 @@ export interface IncidentLog {
    * and everything that `keepBaseline` has stored. `hasChanged` says whether the baseline's run changed the cluster.
    */
   listBaselines(steps: readonly string[]): readonly { readonly baseline: unknown; readonly hasChanged: boolean }[]
+  /** Lists the changes of this step in all runs of the incident, oldest first: once when begun, and again when done. */
+  listChanges(step: string): readonly JournalledChange[]
   /**
    * Stores a baseline for later runs. Set `isDecision` if the baseline is also the result of the current step, because
    * the journal then has it already.

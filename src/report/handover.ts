@@ -10,6 +10,7 @@ import type { RunActor } from '../engine/events.ts'
 import type { IncidentEnd } from '../engine/incident.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import type { StepPosition } from '../engine/outline.ts'
+import { isRunFinal } from '../engine/run-state.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import type { DescribedChange } from '../model/left-changes.ts'
 import { isOwnStepKey } from '../model/own-steps.ts'
@@ -109,7 +110,7 @@ const isWorking = ({ run, lock }: HandoverRequest): boolean =>
 const isClosed = ({ isAbandoned, closed }: HandoverRequest): boolean => isAbandoned === true || closed !== undefined
 
 const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean =>
-  hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
+  hasRunSucceeded(finished) || (hasVerifiedRecovery(finished) && isRunFinal(finished))
 
 const isChangeLine = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean => !isHarmlessEffect(effect)
 

@@ -149,13 +149,15 @@ export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): bool
   ['recovered', 'delivered', 'finished', 'ended', 'abandoned'].includes(outcome)
 
 /**
- * Tells whether the cluster was seen to work at the end. A run that passed a verification and then failed or stopped
- * has met no target.
+ * Tells whether the cluster was seen to work at the end. A run that passed a verification and then failed has met no
+ * target. One whose final watch the operator has ended keeps its result.
  */
 export const hasVerifiedRecovery = (
-  finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds'> | null,
+  finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds' | 'verdict'> | null,
 ): boolean =>
-  finished !== null && finished.rtoSeconds !== null && (finished.outcome === 'recovered' || isRunFinal(finished))
+  finished !== null &&
+  finished.rtoSeconds !== null &&
+  (finished.outcome === 'recovered' || isRunFinal(finished) || finished.verdict?.finalWatch !== undefined)
 
 /**
  * Returns the result of a drill that has failed, or null if it passed or the run is no drill. A drill keeps its own
@@ -193,7 +195,7 @@ export const listRunCaveats = (
   const end = readRunEnd(finished, lines)
   const { rpoSeconds, verdict } = end
   const records = formatLostRecords(readLoss(end))
-  if (!hasRunSucceeded(end) && !isIncomplete(verdict))
+  if (!hasRunSucceeded(end) && !isIncomplete(verdict) && verdict.finalWatch === undefined)
     return compact([withLoss && records !== null && `${records} lost`])
 
   const period = rpoSeconds
@@ -203,9 +205,10 @@ export const listRunCaveats = (
   return compact([
     findDrillFailure(lines) !== null && 'the drill failed',
     withLoss && lost !== null && `${lost} lost`,
+    verdict.finalWatch === 'unfinished' && 'the watch was not finished',
     isIncomplete(verdict) && 'the restore is incomplete',
     verdict.shortfalls.some(({ accepted }) => accepted) && 'gaps were accepted',
-    end.exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
+    verdict.finalWatch === undefined && end.exitCode === EXIT_CODES.stopped.code && 'a step of your own is not done',
     hasMissedRto(verdict) && 'time target missed',
     verdict.missedTargets.includes('rpo') && lost === null && 'a target was missed',
   ])

@@ -211,7 +211,8 @@ const computeLoss = (
 ): ReportLoss => {
   // A drill keeps its own list of acknowledged records. If it has found a loss, its count replaces that of the run.
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
-  const isVerified = finished?.outcome === 'recovered' && lostInDrill === 0
+  const isVerified =
+    (finished?.outcome === 'recovered' || finished?.verdict?.finalWatch !== undefined) && lostInDrill === 0
   const loss = finished === null ? readLossSoFar([{ run: started.run, lines }]) : readLoss(readRunEnd(finished, lines))
   const lastLossWindow = lines.filter(isLineType('step.settled')).findLast(({ lossSeconds }) => lossSeconds)
   const provenLoss = (lost: number | null = null): number | null => (lost === 0 && !isVerified ? null : lost)
@@ -255,7 +256,8 @@ const formatSummary = (
 
   const outcome = formatRunOutcome(lines, finished)
   const isComplete = !isIncomplete(readRunEnd(finished, lines).verdict)
-  const label = capitalizeSentence(`${(isComplete && OUTCOME_LABELS[outcome]) || outcome} `).trim()
+  const stoppedLate = finished.verdict?.finalWatch !== undefined && 'passed its checks'
+  const label = capitalizeSentence(`${stoppedLate || (isComplete && OUTCOME_LABELS[outcome]) || outcome} `).trim()
   const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
   // The loss of a recovery has a sentence of its own.
   const caveats = listRunCaveats(lines, finished, { withLoss: kind !== 'recovery' })

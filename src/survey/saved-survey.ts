@@ -128,6 +128,8 @@ const collectSavedSurvey = async (
         partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch)),
       ),
       lastTimestamp: latestTimes.map(({ timestamp }) => timestamp ?? null),
+      replicas: topics.flatMap(({ partitions }) => partitions.map(({ replicas }) => replicas)),
+      isr: topics.flatMap(({ partitions }) => partitions.map(({ isr = [] }) => isr)),
     },
     groups: valueOrSafeChoice(groups, null)?.map(toSavedGroup) ?? null,
     missing: describeGaps(unanswered, listing.complete, groups),

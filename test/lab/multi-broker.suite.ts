@@ -1,5 +1,6 @@
 // The multi-broker recovery: the start order that the ISRs require, an empty disk in the last ISR, and accepted losses.
 // Pods cannot have these faults, because a StatefulSet restarts a killed pod at once.
+import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { createTestTopics, type KdrResult } from '../real/harness.ts'
 import { expectExit, expectRecovered, grantRecovery, parseEvents } from '../real/kdr-run.ts'
@@ -32,6 +33,8 @@ const waitForLostMajority = (lab: TestLab) =>
     const diagnosis = await runDiagnose(lab)
     return diagnosis.verdict === 'multi-broker' && diagnosis
   })
+
+const getStoreFlags = ({ sandbox }: TestLab) => ['--store', path.join(sandbox.home, 'saved-states')]
 
 const PAIRS = [
   [1, 2],
@@ -68,6 +71,8 @@ export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
 
     it('does not start the last in-sync broker on an empty disk, and elects no leader without approval', async () => {
       const lab = getLab()
+      // The next test needs this state as its proof that the other replicas were in sync.
+      expectExit(await lab.sandbox.kdr(['assess', '--save', ...lab.flags, ...getStoreFlags(lab)]), 0)
       await lab.injectFault('lose-isr')
       await waitForLostMajority(lab)
       const events = parseEvents(expectExit(await recoverBrokers(lab, []), [4, 6]))
@@ -81,7 +86,7 @@ export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
     it('recovers once the operator accepts a possible data loss for every partition, and then finds that no record was lost', async () => {
       const lab = getLab()
       const events = expectRecovered(
-        await recoverBrokers(lab, ['delete', 'lose-data'], ...(await listAcceptLossFlags(lab))),
+        await recoverBrokers(lab, ['delete', 'lose-data'], ...getStoreFlags(lab), ...(await listAcceptLossFlags(lab))),
       )
       const gates = events
         .filter(({ type }) => type === 'gate.asked')

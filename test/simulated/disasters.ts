@@ -58,7 +58,7 @@ const dropLastRecords = (log: ReplicaLog, count: number): void => {
 const copyLogs = ({ now }: SimCluster, disk: Iterable<[SimPartition, ReplicaLog]> = []) =>
   new Map(
     [...disk].map(([partition, log]) => {
-      const copy = Object.assign(new ReplicaLog(), { damage: log.damage })
+      const copy = Object.assign(new ReplicaLog(), { damage: log.damage, createdAt: log.createdAt })
       copy.follow(log, now)
       copy.startAt(log.firstEpochStart, now)
       copy.removed = log.removed

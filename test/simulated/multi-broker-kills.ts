@@ -5,6 +5,7 @@ import { NO_ABORT } from '../helpers/no-abort.ts'
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { listViolations, openSimulation } from './harness.ts'
 import type { KillCase } from './kill-and-resume.ts'
+import { protectedRunbook, saveState } from './saved-states.ts'
 import { openStaggeredOutage } from './staggered-outage.ts'
 
 const ORDERS_TOPIC = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }
@@ -45,7 +46,7 @@ export const listMultiBrokerKillCases = (mode: 'zookeeper' | 'kraft'): readonly 
   },
   {
     name: `the last ISR lost in ${mode}`,
-    given: { scenario: multiBrokerRunbook, approver: makeLossApprover('orders') },
+    given: { scenario: protectedRunbook, approver: makeLossApprover('orders') },
     broken: async () => {
       const simulation = openSimulation({ mode, topics: [ORDERS_TOPIC] })
       await simulation.write.kafka.append(
@@ -53,6 +54,7 @@ export const listMultiBrokerKillCases = (mode: 'zookeeper' | 'kraft'): readonly 
         [{ key: null, value: Buffer.from('one') }],
         NO_ABORT,
       )
+      await saveState(simulation)
       await simulation.faults.inject('lose-isr', {}, NO_ABORT)
       return simulation
     },

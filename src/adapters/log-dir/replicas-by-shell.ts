@@ -29,6 +29,7 @@ const FULL_SCAN_MAX_BYTES = MIB
  * - `clean`: the broker has shut down cleanly.
  * - `h`: a partition and its high watermark.
  * - `s`: a partition and its log start offset.
+ * - `m`: a partition.metadata, when it was last changed, and when it was created if `stat` knows that.
  * - `p`: a partition's folder, its last segment and that segment's size, the leader epoch, the topic id, the size of
  *   the index, the first offset of the epoch, the segment's modification time, the first segment, the first offset of
  *   the first epoch, `ran` if a checkpoint is newer than the folder, and the earlier epochs.
@@ -49,6 +50,7 @@ for d in "$@"; do
     [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "h$t-$p $o"; done < "$c"
     c=$l/log-start-offset-checkpoint
     [ -f "$c" ] && while read -r t p o || [ -n "$t" ]; do [ -n "$o" ] && echo "s$t-$p $o"; done < "$c"
+    (cd "$l" && stat -Lc 'm%n %Y %W' ./*-*/partition.metadata) 2> /dev/null
     for p in "$l"/*-*; do
       [ -d "$p" ] || continue
       case \${p##*-} in *[!0-9]*) continue ;; esac
@@ -111,6 +113,13 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
     )
 
   const [watermarks, logStarts] = [parseOffsets('h'), parseOffsets('s')]
+  // The shell rounds these times down to a whole second.
+  const creationTimes = new Map(
+    lines.flatMap((line) => {
+      const [, name, changed, created = 0] = /^m\.\/(\S+)\/partition\.metadata (\d+) (\d+)?/.exec(line) ?? []
+      return name === undefined ? [] : [[name, seconds(Math.max(Number(changed), Number(created)) + 1)] as const]
+    }),
+  )
   const found = lines
     .filter((line) => line.startsWith('p'))
     .flatMap((line) => {
@@ -128,6 +137,7 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       const path = `${folder}/${name}/${segment}`
       const optional = omitUndefined({
         modifiedAt: parseSeconds(modified) ?? undefined,
+        createdAt: creationTimes.get(name),
         earlierEpochs: earlierEpochs || undefined,
         ...pickLogBeginning({
           firstSegment,

@@ -62,6 +62,12 @@ const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).
 const readChangeTime = async (path: string): Promise<number> =>
   (await stat(path).catch(onCode(null, 'ENOENT')))?.mtimeMs ?? 0
 
+/** A copy may keep the time of the last change, but not that of the creation. */
+const readCreationTime = async (path: string): Promise<number | undefined> => {
+  const file = await stat(path).catch(onCode(null, 'ENOENT'))
+  return file === null ? undefined : Math.max(file.mtimeMs, file.birthtimeMs)
+}
+
 const readTextOrNull = async (path: string): Promise<string | null> =>
   (await readFileOrNull(path))?.toString('utf8') ?? null
 
@@ -88,6 +94,8 @@ interface PartitionFiles {
   readonly epochs: string | null
   /** The text of partition.metadata. */
   readonly metadata: string | null
+  /** When partition.metadata came to this disk. */
+  readonly createdAt?: number | undefined
   readonly firstSegment: string
   /** When a file last entered or left the folder. Omitted if that is not known. */
   readonly changedAt?: number
@@ -160,6 +168,7 @@ const toReplica = (
       // Producers set these times, some of them in the future, but no record is newer than the file.
       writtenAt: writtenAt === null ? null : Math.min(writtenAt, segment.modifiedAt),
       modifiedAt: segment.modifiedAt,
+      ...(files.createdAt !== undefined && { createdAt: files.createdAt }),
       machineSince,
       highWatermark: watermarks.get(name) ?? null,
       epoch: epoch === undefined ? null : Number(epoch),
@@ -195,11 +204,12 @@ const readSegment = async (path: string): Promise<Omit<PartitionFiles['segment']
 
 const readPartitionFiles = async (folder: string, name: string): Promise<PartitionFiles[]> => {
   const partitionDir = join(folder, name)
-  const [names, changedAt, epochs, metadata] = await Promise.all([
+  const [names, changedAt, epochs, metadata, createdAt] = await Promise.all([
     readdir(partitionDir),
     readChangeTime(partitionDir),
     readTextOrNull(join(partitionDir, EPOCH_CHECKPOINT_FILE)),
     readTextOrNull(join(partitionDir, PARTITION_METADATA_FILE)),
+    readCreationTime(join(partitionDir, PARTITION_METADATA_FILE)),
   ])
   const segments = names.filter((each) => SEGMENT_FILE_PATTERN.test(each))
   const last = segments.sort().at(-1)
@@ -212,6 +222,7 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
           epochs,
           metadata,
           changedAt,
+          createdAt,
           firstSegment: segments[0] ?? last,
           segment: { name: last, ...(await readSegment(join(partitionDir, last))) },
         },
@@ -283,7 +294,9 @@ export const readTarReplicas = async (
     isClean ||= name === CLEAN_SHUTDOWN_FILE
     const files = partitions.get(name) ?? {}
     if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')
-    if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
+    // A tar rounds its times down to a whole second.
+    if (file === PARTITION_METADATA_FILE)
+      Object.assign(files, { metadata: content.toString('utf8'), createdAt: modifiedAt + 1000 })
     if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? ''))
       files.segment = { name: file, end: scanner.end, modifiedAt }
     if (SEGMENT_FILE_PATTERN.test(file) && file <= (files.firstSegment ?? file)) files.firstSegment = file
@@ -291,10 +304,11 @@ export const readTarReplicas = async (
   }
 
   const [watermarks, starts] = [parseOffsetCheckpoint(checkpoint), parseOffsetCheckpoint(logStarts)]
-  const found = [...partitions].flatMap(([name, { epochs = null, metadata = null, firstSegment = '', segment }]) =>
-    segment === undefined
-      ? []
-      : toReplica({ name, epochs, metadata, firstSegment, segment }, { watermarks, starts }, machineSince),
+  const found = [...partitions].flatMap(
+    ([name, { epochs = null, metadata = null, firstSegment = '', segment, createdAt }]) =>
+      segment === undefined
+        ? []
+        : toReplica({ name, epochs, metadata, firstSegment, segment, createdAt }, { watermarks, starts }, machineSince),
   )
   return completeLogDirReplicas(found, watermarks, isClean)
 }

@@ -300,9 +300,10 @@ const toBackupTopic = ({ name, id, internal, partitions }: SimTopic): TopicMetad
   name,
   id,
   internal,
-  partitions: partitions.map(({ index, replicas, leader, epoch }) => ({
+  partitions: partitions.map(({ index, replicas, isr, leader, epoch }) => ({
     partition: index,
     replicas,
+    isr,
     leader,
     leaderEpoch: epoch,
   })),

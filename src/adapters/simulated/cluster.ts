@@ -306,7 +306,7 @@ export class SimCluster {
   getLog(broker: number, partition: SimPartition): ReplicaLog {
     const disk = this.disks.get(broker) ?? new Map<SimPartition, ReplicaLog>()
     this.disks.set(broker, disk)
-    const log = disk.get(partition) ?? new ReplicaLog()
+    const log = disk.get(partition) ?? Object.assign(new ReplicaLog(), { createdAt: this.now })
     disk.set(partition, log)
     return log
   }
@@ -332,7 +332,8 @@ export class SimCluster {
       const kind = log.damage?.kind
       if (kind === 'foreign' && this.mode !== 'kraft') continue
       if (kind === 'foreign') this.drop(broker, partition)
-      if (kind === 'foreign' || kind === 'missing') this.getLog(broker, partition).recreatedAt = this.now
+      if (kind === 'foreign' || kind === 'missing')
+        Object.assign(this.getLog(broker, partition), { createdAt: this.now, recreatedAt: this.now })
       log.damage = null
       log.removed &&= { ...log.removed, hasRunSince: true }
     }

@@ -179,7 +179,7 @@ async function* streamDiskContents(cluster: SimCluster, { name, role, disk }: Si
 const OTHER_TOPIC_ID = 'b3RoZXItdG9waWMtaWQtMQ'
 
 const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPartition): ReplicaOnDisk => {
-  const { records, end, damage, recreatedAt, firstSegment, firstEpochStart, removed } = cluster.getLog(
+  const { records, end, damage, createdAt, recreatedAt, firstSegment, firstEpochStart, removed } = cluster.getLog(
     broker,
     partition,
   )
@@ -195,6 +195,7 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
     topic: partition.topic.name,
     partition: partition.index,
     topicId: hasId ? topicId : null,
+    ...(hasId && { createdAt }),
     end,
     ...(firstSegment > 0 && {
       firstSegment,

@@ -291,6 +291,8 @@ export type FolderDamage = 'missing' | 'shortened' | 'foreign'
  */
 export class ReplicaLog {
   readonly records: SimRecord[] = []
+  /** When the broker created this replica's folder on its present disk. */
+  createdAt: Instant = 0
   /** The log start offset. Records before it stay in `records` for the checks of tests, but no client can read them. */
   #start = 0
   /**

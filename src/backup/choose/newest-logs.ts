@@ -1,7 +1,9 @@
 // Finds how far the newest backup or saved survey reaches in each partition, so that kdr can compare that with the logs
 // on the brokers' disks. No record is read, so no key is needed.
+import { unique } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
-import { iterateSavedPartitions } from '../../model/saved-survey.ts'
+import { iterateSavedPartitions, type SavedSurvey } from '../../model/saved-survey.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { type Instant, parseInstant } from '../../units.ts'
@@ -119,4 +121,33 @@ export const findNewestSurveyedLogs = async (
     isWhole: false,
   }))
   return { name: file.name, clusterId, logs, needsTopic: () => false }
+}
+
+const PARALLEL_SURVEY_READS = 4
+
+/** Returns `last`, and the indexes 1, 2, 4, 8 and so on before it. */
+const listWideningSteps = (last: number): readonly number[] => {
+  const indexes: number[] = []
+  for (let back = 0; back <= last; back = Math.max(1, 2 * back)) indexes.push(last - back)
+  return indexes
+}
+
+/**
+ * Reads a few surveys of the cluster: the newest, the last complete one, and ever older ones before each. A replica may
+ * have left the ISR long before the outage, and the outage may have lasted for many surveys. `nextAt` is the time of the
+ * survey that follows, or else `began`. Throws the store's errors.
+ */
+export const readSurveysBeforeOutage = async (
+  store: BackupStoreReader,
+  cluster: string,
+  { began, now }: { readonly began: Instant; readonly now: Instant },
+  signal: AbortSignal,
+): Promise<readonly { readonly survey: SavedSurvey; readonly nextAt: Instant }[]> => {
+  const all = await listSavedSurveys(store, signal)
+  const files = all.filter((each) => each.takenAt <= now && canBelongToCluster(each, cluster))
+  const chosen = unique([files.length - 1, files.findLastIndex(({ whole }) => whole)].flatMap(listWideningSteps))
+  return mapConcurrently(chosen, PARALLEL_SURVEY_READS, async (at) => ({
+    survey: await readSavedSurvey(store, files[at]?.name ?? '', signal),
+    nextAt: files[at + 1]?.takenAt ?? began,
+  }))
 }

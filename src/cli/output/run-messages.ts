@@ -151,6 +151,8 @@ const formatOutcomeHeadline = (finished: FinishedRun, dryRun: boolean, kind: Run
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
   if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
   if (dryRun) return 'DRY RUN: kdr would refuse this recovery'
+  if (finished.verdict.finalWatch !== undefined)
+    return `STOPPED after the checks had passed, by ${cause === 'SIGINT' ? 'Ctrl-C' : cause}`
   if (cause !== null && cause in SIGNAL_EXITS)
     return finished.exitCode === EXIT_CODES.stopped.code
       ? `${OUTCOME_LABELS.stopped}, by ${cause === 'SIGINT' ? 'Ctrl-C' : cause}`

@@ -52,6 +52,8 @@ export interface PartitionBaseline {
    * No in-sync replica has kept its page cache: the machines have rebooted or are lost. Older journals lack this field.
    */
   readonly machinesFailed: boolean
+  /** The last known ISR if all its brokers had lost their disks, and otherwise empty. Older journals lack this field. */
+  readonly lostIsr: readonly number[]
 }
 
 /** Which in-sync replicas of each partition were running. */
@@ -149,6 +151,10 @@ const listSoundCopies = (compared: ReplicaComparison): readonly ReplicaCopy[] =>
 export const listWitnesses = (compared: ReplicaComparison): readonly number[] =>
   compared.replicas.length > 1 ? listSoundCopies(compared).map(({ broker }) => broker) : []
 
+/** Lists the copies that show no sign of lost records, on disks that have lost no other writes either. */
+export const listIntactCopies = (compared: ReplicaComparison): readonly ReplicaCopy[] =>
+  listSoundCopies(compared).filter(({ hasLostWrites }) => !hasLostWrites)
+
 /**
  * Builds the baseline of a partition that has no running in-sync replica. Every whole copy has all acknowledged
  * records, so the mark ends where the whole copies stop agreeing.
@@ -192,6 +198,7 @@ export const buildPartitionBaseline = (
     missing,
     damaged: unread.length > 0 || hasRecordsWithoutMark ? null : damaged,
     machinesFailed: didMachinesFail(compared),
+    lostIsr: compared.lostIsr,
   }
 }
 
@@ -220,4 +227,5 @@ export const buildCommittedBaseline = (
   missing: 0,
   damaged: null,
   machinesFailed: false,
+  lostIsr: [],
 })

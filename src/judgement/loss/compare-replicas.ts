@@ -311,6 +311,8 @@ export interface ReplicaComparison extends PartitionIdentity {
   readonly whole: readonly ReplicaCopy[]
   /** The copies that Kafka may elect although they lack records, and all that lack old ones. */
   readonly behind: readonly IncompleteReplica[]
+  /** The brokers that Kafka may elect if they have all lost their disks, and otherwise empty. */
+  readonly lostIsr: readonly number[]
   /** The highest offset that a checkpoint calls committed. */
   readonly committed: number
   /** The number of committed records that no disk has any more. */
@@ -475,6 +477,7 @@ const compareCopies = (
     replicas,
     leaderEpoch: subject.leaderEpoch,
     eligible,
+    lostIsr: eligible?.every((id) => isDataProvenLost(now, id, gone)) ? eligible : [],
     crashed: subject.lastLeader !== null,
     copies,
     unread: replicas.filter((broker) => !copies.some((copy) => copy.broker === broker) && !isLost(broker)),

@@ -19,6 +19,10 @@ export const getLongestEnd = (baseline: PartitionBaseline): number => {
 export const haveMachinesFailed = (baseline: PartitionBaseline): boolean =>
   'machinesFailed' in baseline && baseline.machinesFailed
 
+/** Returns the last known ISR if all its brokers had lost their disks. Older releases did not record this. */
+export const listLostIsr = (baseline: PartitionBaseline): readonly number[] =>
+  'lostIsr' in baseline ? baseline.lostIsr : []
+
 /**
  * Subtracts from each baseline's missing records those that a later baseline shows again. If a log has grown although
  * its partition has had no leader, the operator has put a folder back.

@@ -7,7 +7,7 @@
 //    Comparing within one epoch keeps new records from hiding a loss.
 // 3. Add the records that already were on no disk, and those that a tiered log has lost at its start.
 // 4. Note a doubt wherever the evidence is incomplete.
-import { compact, unique } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { isStrayFolder, parseFolderTopic } from '../../model/disks.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
@@ -26,7 +26,14 @@ import { plural } from '../../units.ts'
 import { joinTruncated } from '../findings.ts'
 import { usesKraft } from '../quorum/identity.ts'
 import type { BaselineLogMark, IsrBaseline, PartitionBaseline, RecordLossBaseline } from './baseline.ts'
-import { findDiskLoss, getLongestEnd, groupBaselines, haveMachinesFailed, sortBaselines } from './disk-loss.ts'
+import {
+  findDiskLoss,
+  getLongestEnd,
+  groupBaselines,
+  haveMachinesFailed,
+  listLostIsr,
+  sortBaselines,
+} from './disk-loss.ts'
 import { describeMissingEpochs, listTieredLogs } from './tiering.ts'
 
 /**
@@ -115,6 +122,16 @@ export interface EarlierBaseline {
   readonly hasChanged: boolean
 }
 
+/** A partition, and its leader epoch before an unclean election. */
+interface ElectedPartition {
+  readonly name: string
+  readonly leaderEpoch: number
+}
+
+/** Whether this election has ended the outage that the baseline shows, and not an earlier one. */
+export const isElectedSince = ({ leaderEpoch }: PartitionBaseline, election: ElectedPartition): boolean =>
+  election.leaderEpoch >= (leaderEpoch ?? 0)
+
 export interface LossFacts {
   /** The baselines of this run. */
   readonly baselines: readonly RecordLossBaseline[]
@@ -123,13 +140,18 @@ export interface LossFacts {
   readonly after: LeaderEpochEnds
   /** Topics that had unclean election on after the first baseline. */
   readonly uncleanSeen: readonly string[]
+  /** The unclean elections that kdr has requested in this incident. election-loss.ts has judged what they lose. */
+  readonly elections?: readonly ElectedPartition[]
+  /** The partitions for which a lost disk of the last known ISR has come back. */
+  readonly returned?: readonly string[]
   /** Topics that kdr itself creates and deletes. */
   readonly isOwnTopic: (topic: string) => boolean
 }
 
 /**
  * Adds a doubt if the disks may not show every acknowledged record. A record acknowledged with acks=all was on
- * min.insync.replicas disks. If fewer disks than that are damaged, one of the others shows it.
+ * min.insync.replicas disks. If fewer disks than that are damaged, one of the others shows it. This does not limit the
+ * loss of an unclean election: election-loss.ts does.
  */
 const addDiskDoubt = (
   table: PartitionTable,
@@ -152,6 +174,28 @@ const addDiskDoubt = (
     ...outcome,
     doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
   }
+}
+
+/**
+ * Returns a check of whether a partition's whole ISR was lost, and kdr has elected no leader. If it has one now, someone
+ * else has made an unclean election, perhaps of a log that was still being copied.
+ */
+const buildForeignElectionCheck = ({ elections = [], returned = [] }: LossFacts) => {
+  const [electionsByName, returnedNames] = [groupBy(elections, ({ name }) => name), new Set(returned)]
+  return (name: string, recorded: readonly PartitionBaseline[]): boolean =>
+    !returnedNames.has(name) &&
+    recorded.some(
+      (each) =>
+        listLostIsr(each).length > 0 && !electionsByName.get(name)?.some((election) => isElectedSince(each, election)),
+    )
+}
+
+/** Lists the partitions that have needed an unclean election which kdr has not made. */
+export const listForeignElections = (facts: LossFacts): readonly string[] => {
+  const isForeign = buildForeignElectionCheck(facts)
+  return [...groupBaselines(listAllBaselines(facts))].flatMap(([name, recorded]) =>
+    isForeign(name, recorded) ? name : [],
+  )
 }
 
 /** Returns why the topic is no longer the one that kdr recorded, or null if it is the same. */
@@ -267,6 +311,7 @@ const measurePartitions = (
     ),
   )
   const uncleanTopics = listUncleanElectionTopics(table, before, facts.uncleanSeen)
+  const isForeignElection = buildForeignElectionCheck(facts)
   const tiered = new Map(listTieredLogs(now).map((log) => [formatPartition(log), log]))
   const [byPartition, kraft] = [groupBaselines(listAllBaselines(facts)), usesKraft(now)]
 
@@ -294,7 +339,10 @@ const measurePartitions = (
     const { lost, isLowerBound, doubt } = isServed ? counted : addDiskDoubt(table, row, recorded, counted)
     const doubts = compact([
       !isServed && uncleanTopics.has(row.topic) && `unclean election may have been on for ${row.topic}`,
-      doubt,
+      doubt ??
+        (row.leader >= 0 &&
+          isForeignElection(name, recorded) &&
+          `${name} got a leader without kdr after its in-sync replicas had lost their disks`),
     ])
     const lostAtStart = countLostAtStart(tiered.get(name), recorded)
     const mayHaveLostEnd = lost > 0 || doubts.length > 0 || recorded.some(haveMachinesFailed)

@@ -2,11 +2,10 @@
 // unclean election would lose. kdr permits such an election only if every broker of the last known ISR has provably
 // lost its disk, or was given up by the operator with `--gone`.
 import { nameBrokers } from '../../model/broker-names.ts'
-import { isKnownAs, isKnownTrue, known } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {
   findCrashedLastLeader,
   formatPartition,
-  getEffectiveMinIsr,
   hasNoElectableReplica,
   listElectableReplicas,
   type PartitionRow,
@@ -15,12 +14,12 @@ import {
 import { findBrokerById, findBrokerNode, type LogEndOffsets, type Survey } from '../../model/survey.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
 import { getBrokerStatus, listFailedLogDirs } from '../brokers/status.ts'
-
-/** A range for a number of records. `atMost` is null if there is no upper limit. */
-export interface RecordCountRange {
-  readonly atLeast: number
-  readonly atMost: number | null
-}
+import {
+  type ElectionEvidence,
+  type ElectionLoss,
+  estimateElectionLoss,
+  type RecordCountRange,
+} from '../loss/election-loss.ts'
 
 export interface ElectionCandidate {
   readonly broker: number
@@ -30,7 +29,7 @@ export interface ElectionCandidate {
 }
 
 /** A planned unclean election of one partition, and what it may lose. */
-export interface UncleanElection {
+export interface UncleanElection extends ElectionLoss {
   readonly topic: string
   readonly partition: number
   readonly name: string
@@ -56,8 +55,6 @@ export interface UncleanElection {
   readonly record: readonly number[]
   /** The candidate was the last leader, and has left the last known ISR only because it crashed (KIP-966). */
   readonly wasLastLeader: boolean
-  /** Records acknowledged with acks=all that the candidate may lack. */
-  readonly acknowledged: RecordCountRange
   /** Other records that the candidate may lack: written with acks 0 or 1, or never acknowledged. */
   readonly unacknowledged: RecordCountRange
 }
@@ -111,44 +108,6 @@ export const rankCandidates = (candidates: readonly ElectionCandidate[]): readon
 const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
   (a.epoch ?? -1) === (b.epoch ?? -1) && a.end === b.end
 
-/**
- * Counts the candidates whose logs show what was acknowledged. An empty log does not count if another has records: that
- * replica never had any, or came back on a new disk. If all logs are empty, a broker counts only if it has records of
- * other partitions, which shows that it still has its old disk.
- */
-const countInformativeLogs = (
-  brokersWithRecords: ReadonlySet<number>,
-  candidates: readonly ElectionCandidate[],
-): number => {
-  const longestEnd = Math.max(0, ...candidates.map(({ end }) => end ?? 0))
-  if (longestEnd > 0) return candidates.filter(({ end }) => (end ?? 0) > 0).length
-  return candidates.filter(({ broker }) => brokersWithRecords.has(broker)).length
-}
-
-/**
- * Estimates how many acknowledged records the candidate lacks. A record acknowledged with acks=all was on at least
- * min.insync.replicas replicas. If fewer replicas than that are unread, one of the read ones has the record. The best
- * of them then has every acknowledged record, because logs of one epoch are prefixes of each other, and a later epoch
- * begins with everything that was committed before.
- */
-const estimateAcknowledgedLoss = (
-  { table, row, before, brokersWithRecords }: LeaderlessFacts,
-  { end }: ElectionCandidate,
-  candidates: readonly ElectionCandidate[],
-  hasLongestLog: boolean,
-) => {
-  const committed = before?.highWatermark ?? 0
-  // If Kafka has erased the electable replicas, min ISR has changed, and may have been 1 before.
-  const minIsr = hasNoElectableReplica(row) ? known(1, 'Metadata') : getEffectiveMinIsr(table, row, 'lowest')
-  const unreadable = row.replicas.length - countInformativeLogs(brokersWithRecords, candidates)
-  // That argument fails if the candidate lacks a record that was committed. Then min.insync.replicas was lower at some
-  // time, or a replica has lost unflushed records.
-  const hasEveryAcknowledged = hasLongestLog && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
-  return hasEveryAcknowledged
-    ? { atLeast: 0, atMost: 0 }
-    : { atLeast: end === null ? 0 : Math.max(0, committed - end), atMost: null }
-}
-
 /** Lists the partition's replicas whose brokers are registered. */
 export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): readonly number[] =>
   replicas.filter((id) => {
@@ -173,12 +132,12 @@ type LeaderlessFacts = {
   readonly ends: LogEndOffsets | undefined
   /** The partition's log end offsets when the run began. */
   readonly before: LogEndOffsets | undefined
-  /** The brokers that have records of any partition. */
-  readonly brokersWithRecords: ReadonlySet<number>
   /** The brokers that the operator has given up. */
   readonly given: readonly number[]
   /** Whether the oldest segments of a partition were removed from a broker's disk. */
   readonly isTrimmed: (name: string, broker: number) => boolean
+  /** Returns what the saved states and the disks say about the replicas. */
+  readonly findEvidence: (row: PartitionRow) => ElectionEvidence
 }
 
 /**
@@ -259,7 +218,7 @@ const planUncleanElection = (
   candidates: readonly ElectionCandidate[],
   lastKnownIsr: readonly number[],
 ): LeaderlessVerdict => {
-  const { now, row, ends, before } = facts
+  const { now, table, row, ends, before } = facts
   const highestOffset = Math.max(
     0,
     ...[before, ends].flatMap((logs) =>
@@ -286,7 +245,15 @@ const planUncleanElection = (
     longer,
     record: lastKnownIsr,
     wasLastLeader: row.isr.length === 0 && row.lastKnownElr?.join() === String(candidate.broker),
-    acknowledged: estimateAcknowledgedLoss(facts, candidate, candidates, longer.length === 0),
+    ...estimateElectionLoss({
+      ...facts.findEvidence(row),
+      table,
+      row,
+      logs: candidates,
+      end: candidate.end,
+      hasFullestLog: longer.length === 0 && !facts.isTrimmed(formatPartition(row), candidate.broker),
+      committed: before?.highWatermark ?? 0,
+    }),
     unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highestOffset - candidate.end), atMost: null },
   }
   return { can: 'unclean', election }
@@ -302,13 +269,11 @@ export const assessLeaderless = (
   before: (name: string) => LogEndOffsets | undefined,
   givenUp: readonly number[] = [],
   isTrimmed: LeaderlessFacts['isTrimmed'] = () => false,
+  findEvidence: LeaderlessFacts['findEvidence'] = () => ({ saved: [], folders: [] }),
 ): readonly LeaderlessVerdict[] => {
   if (!now.partitions.known) return []
   const table = now.partitions.value
   const ends = now.logs.known ? now.logs.value : new Map<string, LogEndOffsets>()
-  const brokersWithRecords = new Set(
-    [...ends.values()].flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)),
-  )
   return [...table.rows()]
     .filter((row) => row.leader < 0 && !awaitsElectionByLogs(now, row))
     .map((row) => {
@@ -319,9 +284,9 @@ export const assessLeaderless = (
         row,
         ends: ends.get(name),
         before: before(name),
-        brokersWithRecords,
         given: givenUp,
         isTrimmed,
+        findEvidence,
       })
     })
 }

@@ -1,7 +1,11 @@
 // Prepares the run of a scenario, whether it is new or resumed: its options, and the backups and pods that its steps
 // use. A rebuild creates a completely lost cluster again, and restores a backup into it.
 
-import { findNewestBackedUpLogs, findNewestSurveyedLogs } from '../../backup/choose/newest-logs.ts'
+import {
+  findNewestBackedUpLogs,
+  findNewestSurveyedLogs,
+  readSurveysBeforeOutage,
+} from '../../backup/choose/newest-logs.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { pick } from '../../collections.ts'
 import { hasCode } from '../../errors.ts'
@@ -39,6 +43,8 @@ const buildDiskRecoverySources = (ports: OperationPorts, world: World, began: In
         chosen.use((store) => findNewestBackedUpLogs(store, clusterId, { began, now: clock.now() }, signal)),
       findNewestSurvey: (clusterId, signal) =>
         chosen.use((store) => findNewestSurveyedLogs(store, { cluster, clusterId }, began, signal)),
+      findStatesBeforeOutage: (signal) =>
+        chosen.use((store) => readSurveysBeforeOutage(store, cluster, { began, now: clock.now() }, signal)),
     }
   } catch (error) {
     return {
@@ -122,7 +128,11 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   }
   // `data` has the options for recovering one topic or group. Without it, the scenario repairs nodes.
   if (data === undefined) {
-    const sources = buildDiskRecoverySources(withStoreOfRun, world, began)
+    const { stateBeforeFault: survey } = plan
+    const sources = {
+      ...buildDiskRecoverySources(withStoreOfRun, world, began),
+      ...(survey && { findStatesBeforeOutage: async () => [{ survey, nextAt: survey.takenAt }] }),
+    }
     return { ...run, runbook: await loadRunbook(withClusterTitle(scenario, world), sources) }
   }
   const openStore = openRecoveryStore(scope, () => ports.stores.at(data.store), { getOwner: scope.getRun })

@@ -25,8 +25,6 @@ import {
   completeBaseline,
   createLossMeter,
   describeStaleLeaderRisk,
-  describeUnboundedLoss,
-  listElectionLosses,
   requireFullBaseline,
 } from '../../steps/checks/loss-meter.ts'
 import { withStoredWitnesses } from '../../steps/checks/newest-backup.ts'
@@ -48,6 +46,7 @@ import {
   waitForRunningMoves,
 } from '../../steps/partitions/reassign.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
+import { createSavedReplicaReader } from '../../steps/partitions/saved-replicas.ts'
 import {
   liftCancelledThrottle,
   removeReplicationThrottle,
@@ -163,7 +162,8 @@ const declareDecisions = (
   // `disks` tracks the replicas on the brokers' disks, to keep starts safe and to measure a loss of records.
   const disks = createReplicaDisks(() => outage.value().dead, gone)
   const replicasBefore = disks.record('record-replicas')
-  const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks })
+  const savedReplicas = createSavedReplicaReader(sources.findStatesBeforeOutage)
+  const leaderless = judgeLeaderlessPartitions({ snapshot, outage, disks, savedReplicas })
   const fullDisks = repairFullDisks({ diskUsed: thresholds.diskUsed, outage })
 
   // A broker whose full disk cannot get room yet is left to the second round.
@@ -191,8 +191,7 @@ const declareDecisions = (
   ]
 
   const loss = createLossMeter(disks, {
-    doubt: () => describeUnboundedLoss(leaderless) ?? describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
-    atLeast: () => listElectionLosses(leaderless),
+    doubt: () => describeStaleLeaderRisk(moves.valueOrNull()?.lost ?? []),
     atRisk: () => [...(laterStarts.valueOrNull()?.atRisk ?? []), ...disks.listUncopied()],
     uncleanSeen: listUncleanTopics,
   })
@@ -213,6 +212,15 @@ const declareDecisions = (
   const priorProblems = recordPriorProblems({ ...proof, through: () => [...proof.through(), ...gone] })
   return {
     ...{ outage, snapshot, disks, replicasBefore, leaderless, moves, proof, priorProblems, fullDisks },
-    ...{ podOrder, safeStarts, safeBrokers, laterStarts, laterBrokers, uncleanTopics, listUncleanTopics },
+    ...{
+      podOrder,
+      safeStarts,
+      safeBrokers,
+      laterStarts,
+      laterBrokers,
+      uncleanTopics,
+      listUncleanTopics,
+      savedReplicas,
+    },
   }
 }

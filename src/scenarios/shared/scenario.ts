@@ -23,6 +23,7 @@ import type { Fault } from '../../ports/faults.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { warnOfAffectedGroups } from '../../steps/checks/affected-groups.ts'
 import type { DataRecoveryOptions, RecoveryStoreOpener } from '../../steps/data/context.ts'
+import type { SavedStateFinder } from '../../steps/partitions/saved-replicas.ts'
 import type { ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../../steps/rebuild/users-and-configs.ts'
 import type { SchemaManifestFile } from '../../steps/registry/assess.ts'
@@ -165,6 +166,8 @@ export interface ScenarioSources {
   readonly findNewestBackup?: NewestBackupFinder
   /** Finds the newest survey that is saved in the store. */
   readonly findNewestSurvey?: NewestBackupFinder
+  /** Finds the saved states that show which replicas were in sync. */
+  readonly findStatesBeforeOutage?: SavedStateFinder
   /** Omitted if there is no store. */
   readonly compareWithStore?: StoreComparer
   readonly noteLosses?: TopicRestoreNoter

@@ -1,7 +1,7 @@
 // Measures how many records a recovery has lost. Before any broker starts, the run journals "baselines": the leader
 // epochs and end offsets of the logs (see partitions/replica-disks.ts). At the verification, the meter asks the leaders
 // where those epochs end now. The difference is the loss.
-import { sumBy, unique } from '../../collections.ts'
+import { unique } from '../../collections.ts'
 import type { Decision, Step } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
 import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
@@ -12,6 +12,7 @@ import {
   type LeaderEpochEnds,
   type LossFacts,
   listAllBaselines,
+  listForeignElections,
   listInterruptedLogs,
   measureRecordLoss,
   toEpochKey,
@@ -19,14 +20,7 @@ import {
 import { kdr } from '../../model/advice.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllPartitions, type SurveyWith } from '../../model/facts.ts'
-import {
-  addDoubt,
-  addLostRecords,
-  buildLossFinding,
-  type LossFinding,
-  type LostRecords,
-  sumLostRecords,
-} from '../../model/loss.ts'
+import { addDoubt, addLostRecords, buildLossFinding, type LossFinding, sumLostRecords } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { Coverage } from '../../model/verdict.ts'
@@ -42,6 +36,12 @@ import {
   surveyWithPartitions,
 } from '../partitions/replica-disks.ts'
 import { isCanaryTopic } from './canary.ts'
+import {
+  type JournalledElection,
+  listJournalledElections,
+  listReturnedReplicas,
+  sumElectionLosses,
+} from './election-records.ts'
 
 export interface LossMeter {
   /** Reads from the brokers what `judge` needs. */
@@ -102,8 +102,6 @@ export const completeBaseline = (disks: ReplicaDisks): Step => {
 interface ScenarioLossHints {
   /** Why more may be lost than the logs show. */
   readonly doubt?: () => string | null
-  /** Returns the minimum number of records per partition that are lost for the reason that `doubt` gives. */
-  readonly atLeast?: () => LostRecords
   /**
    * Returns the partitions whose leader was started by force, perhaps without its records. The baselines may not show
    * that loss: if a ZooKeeper controller never saw the leader die, the leader keeps its epoch, and new records in that
@@ -119,29 +117,33 @@ interface ScenarioLossHints {
 /** Creates the meter that compares the baselines of this run, and of earlier runs of the incident, with the leaders. */
 export const createLossMeter = (
   disks: ReplicaDisks,
-  {
-    doubt = () => null,
-    atLeast = () => ({}),
-    atRisk = () => [],
-    uncleanSeen = () => [],
-    isRefilled = () => false,
-  }: ScenarioLossHints = {},
+  { doubt = () => null, atRisk = () => [], uncleanSeen = () => [], isRefilled = () => false }: ScenarioLossHints = {},
 ): LossMeter => {
   let epochEndsNow: LeaderEpochEnds = new Map()
   let earlier: readonly EarlierBaseline[] = []
+  let elections: readonly JournalledElection[] = []
+  let returned: readonly string[] = []
   let judgedSurvey: Survey | null = null
 
   const getFacts = (): LossFacts => ({
     baselines: disks.baselines(),
     earlier,
     after: epochEndsNow,
+    elections,
+    returned,
     uncleanSeen: uncleanSeen(),
     isOwnTopic: (topic) => isCanaryTopic(topic) || isRefilled(topic),
   })
 
+  const listElected = () => [
+    ...elections.flatMap(({ name, isOwn }) => (isOwn ? name : [])),
+    ...listForeignElections(getFacts()),
+  ]
+
   return {
     read: async (world) => {
       earlier = listEarlierBaselines(world)
+      elections = listJournalledElections(world)
       const baselines = listAllBaselines({ earlier, baselines: disks.baselines() }).filter(
         ({ ends }) => Object.keys(ends).length > 0,
       )
@@ -152,6 +154,7 @@ export const createLossMeter = (
       // Without the answers of the leaders, `judge` reports a doubt for each log that it has to compare.
       epochEndsNow = new Map()
       if (isProjected(now) || !hasFacts(now, 'partitions')) return
+      returned = await listReturnedReplicas(world, now, baselines, elections)
       const withLeader = listAllPartitions(now).filter(({ leader }) => leader >= 0)
       const recorded = withLeader.flatMap(({ topic, partition }) =>
         baselines
@@ -172,18 +175,20 @@ export const createLossMeter = (
       judgedSurvey = now
       const lostOldest = disks.leaderStarts.countLost(listAllBaselines(getFacts()))
       const atEnds = measureRecordLoss(now, getFacts())
-      const measured = { ...atEnds, partitions: addLostRecords(atEnds.partitions, lostOldest) }
+      const elected = sumElectionLosses(elections)
+      const counted = { ...atEnds, partitions: addLostRecords(atEnds.partitions, lostOldest) }
+      const measured = addDoubt(counted, elected.doubt, elected.atLeast)
       const showsNone = measured.doubts.length === 0 && sumLostRecords(measured.partitions) === 0
-      return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null), atLeast())
+      return addDoubt(measured, doubt() ?? (showsNone ? describeStaleLeaderRisk(atRisk()) : null))
     },
     listInterruptedLogs: () => {
       const logs = judgedSurvey === null ? [] : listInterruptedLogs(judgedSurvey, getFacts())
-      return markAsLossy(logs, [...atRisk(), ...Object.keys(atLeast())])
+      return markAsLossy(logs, [...atRisk(), ...listElected()])
     },
     listCutLogs: () =>
       judgedSurvey === null
         ? []
-        : Object.keys({ ...measureRecordLoss(judgedSurvey, getFacts()).partitions, ...atLeast() }),
+        : unique([...Object.keys(measureRecordLoss(judgedSurvey, getFacts()).partitions), ...listElected()]),
   }
 }
 
@@ -243,24 +248,3 @@ export const checkNoLogTruncated =
     const text = `${plural(compared, 'partition')} compared with the snapshot`
     return [{ ...check, ...passCheck(toEvidence(compared, 'partition'), text), source: now.logs.by }]
   }
-
-/**
- * Describes the unclean elections for which kdr knows no upper limit of the loss, or returns null if there is none.
- * When disks are lost, kdr can derive such a limit only from min.insync.replicas.
- */
-export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): string | null => {
-  const elections = judged.valueOrNull()?.elections ?? []
-  const unbounded = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
-  if (unbounded.length === 0) return null
-  const least = sumBy(elections, ({ acknowledged }) => acknowledged.atLeast)
-  return (
-    `at least ${least} acknowledged records, possibly more, ` +
-    `of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
-  )
-}
-
-/** Returns the least number of acknowledged records that each unclean election loses, by partition name. */
-export const listElectionLosses = (judged: Decision<LeaderlessVerdicts>): LostRecords =>
-  Object.fromEntries(
-    (judged.valueOrNull()?.elections ?? []).map(({ name, acknowledged }) => [name, acknowledged.atLeast]),
-  )

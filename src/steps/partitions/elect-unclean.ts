@@ -39,13 +39,14 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { ELECT_UNCLEAN_STEP } from '../checks/election-records.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
 import {
   getVerdictName,
-  judgePartitions,
   LEADERLESS_ASPECTS,
   type LeaderlessInputs,
   type LeaderlessVerdicts,
+  readAndJudgePartitions,
 } from './leaderless.ts'
 import { cancelMovesBeforeElection, noReassignmentGuard } from './reassign.ts'
 import {
@@ -123,9 +124,8 @@ const judgeAgain = async (
   planned: readonly UncleanElection[],
   inputs: LeaderlessInputs,
 ) => {
-  await inputs.disks.refresh(world, now, [])
   const names = new Set(planned.map(({ name }) => name))
-  return judgePartitions(now, inputs).filter((verdict) => names.has(getVerdictName(verdict)))
+  return (await readAndJudgePartitions(world, now, inputs)).filter((verdict) => names.has(getVerdictName(verdict)))
 }
 
 const resolveElections = async (
@@ -202,7 +202,7 @@ const checkElected = (now: Survey, { elections }: UncleanTarget): StepProgress =
 /** Builds the step that makes the unclean elections. It judges the `planned` partitions again. */
 const electWithLoss = (planned: readonly UncleanElection[], inputs: LeaderlessInputs): Step =>
   act<UncleanTarget>({
-    id: 'elect-unclean',
+    id: ELECT_UNCLEAN_STEP,
     title: 'Elect leaders outside the last known ISR and lose the records they lack',
     brief: true,
     why:

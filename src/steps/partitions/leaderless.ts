@@ -12,7 +12,8 @@ import { adviseManualRepair, classifyFailure } from '../../judgement/brokers/cla
 import { getCure } from '../../judgement/brokers/failure-rules.ts'
 import { listHangingTransactions, listProvenHanging } from '../../judgement/diagnosis/hanging-transactions.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
-import { applyDiskEpochs, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
+import { listIntactCopies } from '../../judgement/loss/baseline.ts'
+import { applyDiskEpochs, compareReplicas, isListedAsTrimmed } from '../../judgement/loss/compare-replicas.ts'
 import {
   assessLeaderless,
   type LeaderlessVerdict,
@@ -32,6 +33,7 @@ import { surveyUntil } from '../polling.ts'
 import { formatContinuation } from '../resume-advice.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
+import type { SavedReplicaReader } from './saved-replicas.ts'
 import { describeUncleanElection, namePartitions } from './unclean-question.ts'
 
 /** The partitions that have no leader, sorted by what kdr can do for them. */
@@ -47,6 +49,7 @@ export interface LeaderlessInputs {
   readonly snapshot: Decision<OutageSnapshot>
   readonly outage: Decision<BrokerOutage>
   readonly disks: ReplicaDisks
+  readonly savedReplicas: SavedReplicaReader
 }
 
 export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
@@ -55,26 +58,43 @@ export const LEADERLESS_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers'
  * Returns a verdict for each leaderless partition. Its field `can` says what is possible: to `wait` for a broker, an
  * `unclean` election, or no election for now (`nobody`).
  */
-export const judgePartitions = (
+const judgePartitions = (
   now: Survey,
-  { snapshot, outage, disks }: LeaderlessInputs,
-): readonly LeaderlessVerdict[] =>
-  assessLeaderless(
-    applyDiskEpochs(now, disks.facts()),
+  { snapshot, outage, disks, savedReplicas }: LeaderlessInputs,
+): readonly LeaderlessVerdict[] => {
+  const facts = disks.facts()
+  return assessLeaderless(
+    applyDiskEpochs(now, facts),
     (name) => snapshot.value().ends[name],
     outage.value().gone,
-    (name, broker) => isListedAsTrimmed(now, disks.facts(), name, broker),
+    (name, broker) => isListedAsTrimmed(now, facts, name, broker),
+    (row) => ({
+      saved: savedReplicas.list(formatPartition(row)),
+      folders: listIntactCopies(compareReplicas(now, facts, row)),
+    }),
   )
+}
+
+/** Like `judgePartitions`, but first reads the disks, and the saved states if they could limit a loss. */
+export const readAndJudgePartitions = async (
+  world: ReadWorld,
+  now: Survey,
+  inputs: LeaderlessInputs,
+): Promise<readonly LeaderlessVerdict[]> => {
+  await inputs.disks.refresh(world, now, [])
+  const verdicts = judgePartitions(now, inputs)
+  if (verdicts.every(({ can }) => can !== 'unclean')) return verdicts
+  await inputs.savedReplicas.read(world)
+  return judgePartitions(now, inputs)
+}
 
 /**
  * Repeats the survey until kdr can name a possible leader for every leaderless partition, at most 21 times. A broker
  * that has just started needs some time before it reports its logs.
  */
 const surveyUntilLogsKnown = (world: ReadWorld, inputs: LeaderlessInputs): Promise<Survey> => {
-  const areLogsKnown = async (now: Survey): Promise<boolean> => {
-    await inputs.disks.refresh(world, now, [])
-    return judgePartitions(now, inputs).every(({ can }) => can !== 'nobody')
-  }
+  const areLogsKnown = async (now: Survey): Promise<boolean> =>
+    (await readAndJudgePartitions(world, now, inputs)).every(({ can }) => can !== 'nobody')
   return surveyUntil(world, areLogsKnown, { aspects: LEADERLESS_ASPECTS, attempts: 21 })
 }
 

@@ -4,11 +4,8 @@
 import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
 import type { PossibleLosses, PreviewText } from '../../engine/step.ts'
 import { joinTruncated, sortIds } from '../../judgement/findings.ts'
-import {
-  formatRecordRange,
-  type RecordCountRange,
-  type UncleanElection,
-} from '../../judgement/plans/unclean-election.ts'
+import type { RecordCountRange } from '../../judgement/loss/election-loss.ts'
+import { formatRecordRange, type UncleanElection } from '../../judgement/plans/unclean-election.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { plural } from '../../units.ts'
 
@@ -167,6 +164,7 @@ const listLossNotes = (elections: readonly OfferedElection[]): readonly string[]
   const uncounted = elections.filter(
     ({ acknowledged, candidate }) => acknowledged.atMost === null && candidate.end !== null,
   )
+  const unproven = elections.filter(({ lacksProof }) => lacksProof)
   const outranked = elections.filter(({ longer }) => longer.length > 0)
   const tiered = groupBy(
     elections.filter(({ remoteLoss }) => remoteLoss !== null),
@@ -176,6 +174,8 @@ const listLossNotes = (elections: readonly OfferedElection[]): readonly string[]
   return compact([
     unstarted.length > 0 && `kdr counts the loss of ${namePartitions(unstarted)} once the brokers are back`,
     uncounted.length > 0 && describeUncounted(uncounted),
+    unproven.length > 0 &&
+      `${namePartitions(unproven)}: the other replicas may be incomplete. No recent saved state shows them in sync on their present disks`,
     outranked.length > 0 && describeLongerLogs(outranked),
     ...[...tiered].map(([loss, group]) => `${unique(group.map(({ topic }) => topic)).join(', ')}: ${loss}`),
     'The other lost records may include transaction markers. The counts assume that no replica lost unflushed ' +

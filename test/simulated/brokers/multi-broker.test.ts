@@ -11,6 +11,7 @@ import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { composeRun, listViolations, makeGrantApprover, openSimulation } from '../harness.ts'
 import type { MisbehaviourOptions } from '../misbehaviour.ts'
 import { runDrill } from '../operations.ts'
+import { protectedRunbook, saveState } from '../saved-states.ts'
 import { openStaggeredOutage } from '../staggered-outage.ts'
 
 const PAIRS = { name: 'pairs', partitions: 3, replicationFactor: 2, configs: { 'min.insync.replicas': '1' } }
@@ -154,9 +155,10 @@ describe.each(MODES)('the recovery of several brokers in a %s cluster', (mode) =
       [{ key: null, value: Buffer.from('one') }],
       NO_ABORT,
     )
+    await saveState(simulation)
     await simulation.faults.inject('lose-isr', {}, NO_ABORT)
     const { deps } = composeRun(simulation, {
-      scenario: multiBrokerRunbook,
+      scenario: protectedRunbook,
       approver: losing('orders-0', 'orders-1', 'orders-2'),
     })
     const result = await executeRun(deps)

@@ -19,11 +19,12 @@ import { sampleOrAll } from '../../helpers/repetitions.ts'
 import { multiBrokerRunbook } from '../../helpers/runbooks.ts'
 import { getDisasters } from '../disasters.ts'
 import { composeRun, openSimulation } from '../harness.ts'
+import { protectedRunbook, saveState } from '../saved-states.ts'
 import type { Simulation } from '../simulation.ts'
 import { openStaggeredOutage } from '../staggered-outage.ts'
 import { transcribeDryRun, transcribeLog, transcribeRun } from '../transcript.ts'
 
-/** Every partition needs an unclean election. The two surviving replicas of each have all its records. */
+/** Every partition needs an unclean election. The two surviving replicas of each have all its records, provably. */
 const openLostIsr = async (mode: 'zookeeper' | 'kraft', topicCount: number, partitions: number) => {
   const topics = Array.from({ length: topicCount }, (_, index) => ({
     name: `topic${index}`,
@@ -34,13 +35,14 @@ const openLostIsr = async (mode: 'zookeeper' | 'kraft', topicCount: number, part
   const record = { key: null, value: Buffer.from('paid') }
   for (let partition = 0; partition < Math.min(partitions, 30); partition += 1)
     await simulation.write.kafka.append({ topic: 'topic1', partition }, [record], NO_ABORT)
+  await saveState(simulation)
   await simulation.faults.inject('lose-isr', {}, NO_ABORT)
   return simulation
 }
 
 const compose = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) =>
   composeRun(simulation, {
-    scenario: multiBrokerRunbook,
+    scenario: protectedRunbook,
     approver: createDrillApprover(true),
     pace: { poll: seconds(10), heartbeat: seconds(60) },
     ...given,

@@ -28,6 +28,9 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [100, 'reassign kill:b2 wait:1 isolate:b3 wait:11 @2:killkdr'],
   [208, 'unclean:b2 transact hang:b1 wait:11 hang:b3 wait:11 rollback:b2 wait:11'],
   [734, 'unclean:b3 kill:q1 wait:11 hang:b2 wait:11 blackout:all wait:1'],
+  [12, 'recopy:b2,b1 wipe:b1 wait:11'],
+  [23, 'raise:b2,b1 wipe:b1 wait:11'],
+  [52, 'save recopy:b2,b3 save wipe:b3 wait:11 @4:killkdr'],
 ]
 const DRAWN_EPISODES = Array.from({ length: countSeeds(28) }, (_, at): SeededPlan => [at + 1, drawPlan(at + 1)])
 

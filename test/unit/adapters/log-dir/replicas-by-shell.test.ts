@@ -50,7 +50,12 @@ const partition = (folder: string, name: string, files: Readonly<Record<string, 
  */
 const sorted = (replicas: Awaited<ReturnType<typeof readLogDirReplicas>>) =>
   replicas
-    .map(({ modifiedAt: _, ...replica }) => ({ ...replica, machineSince: null }))
+    .map(({ modifiedAt: _, createdAt, ...replica }) => ({
+      ...replica,
+      machineSince: null,
+      // A shell has whole seconds.
+      createdAt: createdAt && Math.ceil(createdAt / 1000),
+    }))
     .sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
 
 const LONG = 40

@@ -1,5 +1,5 @@
 // Reads the log directory of a broker from its files, which this test writes in Kafka's format.
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, statSync, utimesSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { readLogDirReplicas } from '../../../../src/adapters/log-dir/replicas.ts'
@@ -88,6 +88,7 @@ describe("reading a broker's log directory", () => {
         writtenAt: 1_700_000_000_000,
         producerId: 7n,
         machineSince,
+        createdAt: machineSince,
         modifiedAt: machineSince,
       },
       {
@@ -110,6 +111,15 @@ describe("reading a broker's log directory", () => {
       { topic: 'orders', partition: 0, missing: true, end: 0, highWatermark: 14 },
       { topic: 'orders', partition: 1, missing: true, end: 0, highWatermark: 3 },
     ])
+  })
+
+  it('dates a folder by its creation, although a copy has kept an old time of change', async () => {
+    partition('orders-0', { [segment(0)]: '', 'partition.metadata': 'version: 0\n' })
+    const file = path.join(root, 'orders-0', 'partition.metadata')
+    utimesSync(file, 1000, 1000)
+    const [found] = await readLogDirReplicas(root)
+    // Some file systems do not store the time of creation.
+    expect(found?.createdAt).toBe(statSync(file).birthtimeMs || 1_000_000)
   })
 
   it('ignores record timestamps in the future', async () => {

@@ -2,6 +2,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { listHangingTransactions } from '../../../../src/judgement/diagnosis/hanging-transactions.ts'
+import type { ElectionEvidence } from '../../../../src/judgement/loss/election-loss.ts'
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
 import {
@@ -90,8 +91,21 @@ const lost = (logs: LogEndOffsets, rows = [leaderless(0, [1, 2, 3], [3])], minIs
   ),
   logs: asKnown(new Map([['orders-0', logs]])),
 })
+/** A saved state shows every replica that has a record in sync, on its present disk. */
+const buildProof =
+  ({ logs, partitions }: Survey) =>
+  (row: PartitionRow): ElectionEvidence => {
+    const topicId = partitions.known ? (partitions.value.topic(row.topic)?.id ?? null) : null
+    const local = logs.known ? (logs.value.get('orders-0')?.local ?? []) : []
+    return {
+      saved: [
+        { takenAt: 2, nextAt: 3, topicId, logStart: 0, highWatermark: 1, replicas: row.replicas, isr: row.replicas },
+      ],
+      folders: local.map(({ broker, end }) => ({ broker, end, createdAt: 1, machineSince: null })),
+    }
+  }
 const judged = (survey: Survey, before?: LogEndOffsets): LeaderlessVerdict | undefined =>
-  assessLeaderless(survey, () => before)[0]
+  assessLeaderless(survey, () => before, [], undefined, buildProof(survey))[0]
 const both = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 9, epoch: 4 })
 
 describe('the unclean election for a partition whose last known ISR is lost', () => {
@@ -119,13 +133,21 @@ describe('the unclean election for a partition whose last known ISR is lost', ()
     })
     const nothing = ends({ broker: 1, end: 0, epoch: null }, { broker: 2, end: 0, epoch: null })
     expect(judged(lost(nothing))).toMatchObject({ election: { acknowledged: { atMost: null } } })
-    const elsewhere = new Map([
-      ['orders-0', nothing],
-      ['other-0', both],
-    ])
-    expect(judged({ ...lost(nothing), logs: asKnown(elsewhere) })).toMatchObject({
-      election: { acknowledged: { atLeast: 0, atMost: 0 } },
-    })
+  })
+
+  it('has no known maximum loss without a saved state, or if the new leader lacks its oldest segments', () => {
+    const survey = lost(both)
+    const unlimited = [{ election: { acknowledged: { atLeast: 0, atMost: null } } }]
+    expect(assessLeaderless(survey, () => undefined)).toMatchObject(unlimited)
+    expect(
+      assessLeaderless(
+        survey,
+        () => undefined,
+        [],
+        () => true,
+        buildProof(survey),
+      ),
+    ).toMatchObject(unlimited)
   })
 
   it('chooses the best replica, and moves it to the front of the assignment if Kafka would elect another', () => {

@@ -1,0 +1,86 @@
+// Finds out what has become of the partitions whose in-sync replicas had all lost their disks. The journals say which
+// unclean elections kdr has made. A planned election counts for nothing: the operator may have declined it.
+import { compact, groupBy, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import type { RecordLossBaseline } from '../../judgement/loss/baseline.ts'
+import { listLostIsr } from '../../judgement/loss/disk-loss.ts'
+import { isElectedSince } from '../../judgement/loss/measure.ts'
+import type { UncleanElection } from '../../judgement/plans/unclean-election.ts'
+import type { LostRecords } from '../../model/loss.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { findBrokerNode, type Survey } from '../../model/survey.ts'
+import { callWithin } from '../../ports/async.ts'
+import type { JournalledChange, ReadWorld } from '../../ports/world.ts'
+import { minutes } from '../../units.ts'
+
+export const ELECT_UNCLEAN_STEP = 'elect-unclean'
+
+export type JournalledElection = Pick<UncleanElection, 'name' | 'leaderEpoch' | 'acknowledged'> &
+  Omit<JournalledChange, 'target'>
+
+/** Lists the elections of the incident. If kdr has asked again about a partition, the last answer counts. */
+export const listJournalledElections = ({ incident }: ReadWorld): readonly JournalledElection[] => {
+  const all = incident.listChanges(ELECT_UNCLEAN_STEP).flatMap(({ target, ...state }) => {
+    // Up to kdr 0.8.0, the target was a single election.
+    const stored = target as UncleanElection | { readonly elections: readonly UncleanElection[] }
+    return ('elections' in stored ? stored.elections : [stored]).map((election) => ({ ...election, ...state }))
+  })
+  return [...new Map(all.map((each) => [`${each.name} ${each.leaderEpoch}`, each])).values()]
+}
+
+const nameElections = (elections: readonly JournalledElection[]): string =>
+  joinTruncatedBy(elections, ({ name }) => name)
+
+/**
+ * Returns what the elections of this run have lost at least, and a doubt if some loss has no upper limit. Earlier runs
+ * have passed on their own findings.
+ */
+export const sumElectionLosses = (
+  elections: readonly JournalledElection[],
+): { readonly doubt: string | null; readonly atLeast: LostRecords } => {
+  const unbounded = elections.filter(({ isOwn, acknowledged }) => isOwn && acknowledged.atMost === null)
+  const made = unbounded.filter(({ isDone }) => isDone)
+  const unconfirmed = unbounded.filter(({ isDone }) => !isDone)
+  const least = sumBy(made, ({ acknowledged }) => acknowledged.atLeast)
+  const doubts = compact([
+    made.length > 0 &&
+      `at least ${least} acknowledged records, possibly more, of ${nameElections(made)}: the operator accepted this loss`,
+    unconfirmed.length > 0 && `kdr has requested an unclean election of ${nameElections(unconfirmed)}`,
+  ])
+  return {
+    doubt: doubts.join('; ') || null,
+    atLeast: Object.fromEntries(made.map(({ name, acknowledged }) => [name, acknowledged.atLeast])),
+  }
+}
+
+const LISTING_TIMEOUT_MS = minutes(5)
+
+/**
+ * Lists the partitions that needed no election after all: a broker of their lost ISR is back with a folder from before
+ * the baseline.
+ */
+export const listReturnedReplicas = async (
+  { platform, clock }: ReadWorld,
+  now: Survey,
+  baselines: readonly RecordLossBaseline[],
+  elections: readonly JournalledElection[],
+): Promise<readonly string[]> => {
+  const electionsByName = groupBy(elections, ({ name }) => name)
+  const awaited = baselines.flatMap(({ ends, takenAt }) =>
+    Object.entries(ends).flatMap(([name, baseline]) =>
+      electionsByName.get(name)?.some((election) => isElectedSince(baseline, election))
+        ? []
+        : listLostIsr(baseline).map((broker) => ({ name, broker, takenAt })),
+    ),
+  )
+  const returned: string[] = []
+  for (const [broker, partitions] of groupBy(awaited, (each) => each.broker)) {
+    const node = findBrokerNode(now, broker)
+    if (node === undefined) continue
+    // A disk that kdr cannot read leaves the loss in doubt.
+    const list = (signal: AbortSignal) => platform.replicas(node.name, signal)
+    const replicas = await callWithin(clock, LISTING_TIMEOUT_MS, list).catch(() => [])
+    const ages = new Map(replicas.map((each) => [formatPartition(each), each.createdAt]))
+    returned.push(...partitions.flatMap(({ name, takenAt }) => ((ages.get(name) ?? takenAt) < takenAt ? name : [])))
+  }
+  return unique(returned)
+}

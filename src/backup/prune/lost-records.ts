@@ -19,7 +19,7 @@ import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } fro
 import { isUserTopic, selectStateBackups } from '../resets/states.ts'
 import type { InventoriedBackup } from './inventory.ts'
 import { findUnreturnedRecords } from './unreturned-records.ts'
-import { findUnsavedRestores } from './unsaved-restores.ts'
+import { findUnsavedRestores, listAbandonedTopics, type UnsavedRestore } from './unsaved-restores.ts'
 
 /** A backup whose chain stays because of a loss. */
 export interface LossHold {
@@ -145,6 +145,13 @@ const holdRestoredRecords = (backup: string): LossHold => ({
   topics: null,
 })
 
+const holdAbandonedRecords = (backup: string, topics: NonNullable<LossHold['topics']>): LossHold => ({
+  backup,
+  why: `it has restored records of ${joinTruncated(unique(topics.map(({ topic }) => topic)))}, and no newer complete backup has them yet`,
+  isOpenReset: false,
+  topics,
+})
+
 /** Lists the holds, those of open resets first. Throws the store's errors: an unread note may be such a reset. */
 export const findLossHolds = async (
   store: BackupStoreReader,
@@ -163,19 +170,29 @@ export const findLossHolds = async (
   ].sort((a, b) => Number(b.isOpenReset) - Number(a.isOpenReset))
 
   // Until a backup follows a restore, its source stays, and so does every backup that would stay without it.
-  const unsaved = await findUnsavedRestores(store, inventory, notes, signal)
-  if (unsaved.size === 0) return holds
-  const sources = [...unsaved].flatMap((note) =>
-    note.kind !== 'closed' && hasBackups(note, backups) ? listRestoreSources(note, backups) : [],
-  )
-  const saved = notes.filter((note) => !unsaved.has(note))
+  const unsaved = findUnsavedRestores(inventory, notes)
   const isHeld = (name: string, among: readonly LossHold[]) => among.some(({ backup }) => backup === name)
-  const released = listHolds(saved, backups, truncated).filter(({ backup }) => !isHeld(backup, holds))
   // --forget-topic ends some holds, but not the one after a restore.
   const lasting = holds.filter(({ topics }) => topics === null)
+  const listSources = ({ note }: UnsavedRestore) =>
+    note.kind !== 'closed' && hasBackups(note, backups) ? listRestoreSources(note, backups) : []
+  const listReleased = (restores: readonly UnsavedRestore[]): readonly string[] => {
+    const saved = notes.filter((note) => restores.every((restore) => restore.note !== note))
+    const without = restores.length === 0 ? [] : listHolds(saved, backups, truncated)
+    return without.flatMap(({ backup }) => (isHeld(backup, holds) ? [] : backup))
+  }
+  const awaited = unsaved.filter(({ abandoned }) => abandoned === null)
   const restored = unique([
-    ...sources.filter((name) => !isHeld(name, lasting)),
-    ...released.map(({ backup }) => backup),
+    ...awaited.flatMap(listSources).filter((name) => !isHeld(name, lasting)),
+    ...listReleased(awaited),
   ])
-  return [...holds, ...restored.map(holdRestoredRecords)]
+
+  // If no backup will ever have a restored topic, those backups are its last copy, and stay until --forget-topic.
+  const released = listReleased(unsaved)
+  const lastCopies = unique([...unsaved.flatMap(listSources), ...released]).flatMap((backup) => {
+    const restores = unsaved.filter((restore) => released.includes(backup) || listSources(restore).includes(backup))
+    const topics = listAbandonedTopics(inventory, backup, restores)
+    return topics.length === 0 ? [] : holdAbandonedRecords(backup, topics)
+  })
+  return [...holds, ...restored.map(holdRestoredRecords), ...lastCopies]
 }

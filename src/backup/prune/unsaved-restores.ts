@@ -1,93 +1,152 @@
-// Finds the restores whose records no later backup has yet. Until one has, the cluster and the old backup are the only
-// two copies, so such a restore releases nothing to the prune.
-import { unique } from '../../collections.ts'
-import type { BackupStoreReader } from '../../ports/backup-store.ts'
+// Finds the restores whose records no later backup has yet. Until one has, the cluster and the old backups are the only
+// two copies, so such a restore releases nothing to the prune. A backup counts only if it has the restored topic itself:
+// a later topic of the same name is no copy of it. All functions are pure.
+import { groupBy, sumBy, unique } from '../../collections.ts'
 import { type Instant, parseInstant } from '../../units.ts'
-import { tryReadManifest } from '../choose/truncations.ts'
-import type { BackupManifest } from '../format/manifest.ts'
 import { isSavedCopy } from '../read/chain-ids.ts'
-import { listLeftTopics } from '../resets/noted-losses.ts'
+import { listLeftTopics, listRestoreSources } from '../resets/noted-losses.ts'
 import { getRestoredUntil, type ResetNote } from '../resets/notes.ts'
 import { selectStateBackups } from '../resets/states.ts'
-import { groupIntoChains, type InventoriedBackup } from './inventory.ts'
+import { groupIntoChains, type InventoriedBackup, type TopicCoverage } from './inventory.ts'
+
+/** A topic that a note says is back. Without an id, any topic of that name counts as this one. */
+type RestoredTopic = Pick<ResetNote['topics'][number], 'name' | 'id' | 'logs'>
 
 /** A note that says that records are back: their topics, and the clusters whose backups can have them. */
 interface Restore {
   readonly note: ResetNote
-  readonly topics: readonly string[]
+  readonly topics: readonly RestoredTopic[]
   readonly clusters: readonly (string | null)[]
+  /** The later restores that have brought back the same state again. */
+  readonly repeats: readonly ResetNote[]
 }
 
 const toRestore = (note: ResetNote, notes: readonly ResetNote[]): Restore | [] => {
   const { kind, closes, clusterId, formerClusterId } = note
-  if (kind === 'loaded' || kind === 'restored') {
+  if (kind === 'loaded') return { note, topics: note.topics, clusters: [clusterId], repeats: [] }
+  if (kind === 'restored') {
     // The cluster may have been lost again before its first backup, and rebuilt under yet another id.
-    const repeated = notes.filter(
+    const repeats = notes.filter(
       (other) =>
         other.kind === 'restored' &&
-        kind === 'restored' &&
         other.at > note.at &&
         other.formerClusterId === formerClusterId &&
         getRestoredUntil(other) >= getRestoredUntil(note),
     )
-    const clusters = unique([note, ...repeated].map((each) => each.clusterId))
-    return { note, topics: note.topics.map(({ name }) => name), clusters }
+    return { note, topics: note.topics, clusters: unique([note, ...repeats].map((each) => each.clusterId)), repeats }
   }
   if (closes?.why !== 'restored') return []
   const losses = notes.filter(({ at, lastSeenAt }) => at === closes.at && lastSeenAt === note.lastSeenAt)
-  const topics = losses.flatMap((loss) =>
+  const names = losses.flatMap((loss) =>
     loss.kind === 'restored' ? listLeftTopics(loss) : (loss.truncation ?? loss).topics.map(({ name }) => name),
   )
+  const ids = new Map(note.topics.map(({ name, id }) => [name, id]))
+  const topics = names.map((name) => ({ name, id: ids.get(name) ?? null }))
   // The old disks bring back the former cluster id.
   const hasOldDisks = losses.some((loss) => loss.kind === 'noticed')
-  return { note, topics, clusters: hasOldDisks ? [clusterId, formerClusterId] : [clusterId] }
+  return { note, topics, clusters: hasOldDisks ? [clusterId, formerClusterId] : [clusterId], repeats: [] }
 }
 
-/** Maps a cluster id and a topic name to the time of the last restorable backup that has all its partitions. */
-const mapCompleteCopies = (backups: readonly InventoriedBackup[]): ReadonlyMap<string, Instant> => {
-  const times = new Map<string, Instant>()
-  for (const { full, copies } of groupIntoChains(backups).chains)
-    for (const points of isSavedCopy(full) ? [] : copies.values()) {
+/** A topic in the last backup of a chain that has all its records. */
+interface CompleteCopy extends Pick<TopicCoverage, 'topic' | 'id'> {
+  readonly cluster: string | null
+  readonly at: Instant
+}
+
+/** Maps each name to the complete copies of the topics that had it. */
+const mapCompleteCopies = (backups: readonly InventoriedBackup[]): ReadonlyMap<string, readonly CompleteCopy[]> => {
+  const regular = groupIntoChains(backups).chains.filter(({ full }) => !isSavedCopy(full))
+  const complete = regular.flatMap(({ full, copies }) =>
+    [...copies.values()].flatMap((points): CompleteCopy | [] => {
       const point = points.find(({ coverage }) => coverage.missing.size === 0)
-      const key = `${full.cluster_id} ${point?.coverage.topic}`
-      if (point !== undefined) times.set(key, Math.max(point.at, times.get(key) ?? 0))
-    }
-  return times
+      return point ? { topic: point.coverage.topic, id: point.coverage.id, cluster: full.cluster_id, at: point.at } : []
+    }),
+  )
+  return groupBy(complete, ({ topic }) => topic)
 }
 
-/** Returns the notes of those restores. Throws the store's errors. */
-export const findUnsavedRestores = async (
-  store: BackupStoreReader,
-  backups: readonly InventoriedBackup[],
+const isSameTopic = ({ name, id }: RestoredTopic, copy: Pick<TopicCoverage, 'topic' | 'id'>): boolean =>
+  copy.topic === name && (id === null || copy.id === id)
+
+const countRecords = ({ logs = [] }: RestoredTopic): number => sumBy(logs, ([, start, end]) => end - start)
+
+export interface UnsavedRestore {
+  readonly note: ResetNote
+  /** When the records were back. */
+  readonly at: Instant
+  /**
+   * Set if no backup will ever have these topics, because a later complete one lacks them: they are deleted, recreated
+   * or excluded. With null, the next backup may still save the restore.
+   */
+  readonly abandoned: readonly string[] | null
+}
+
+export const findUnsavedRestores = (
+  inventory: readonly InventoriedBackup[],
   notes: readonly ResetNote[],
-  signal: AbortSignal,
-): Promise<ReadonlySet<ResetNote>> => {
+): readonly UnsavedRestore[] => {
   const restores = notes.flatMap((note) => toRestore(note, notes))
-  if (restores.length === 0) return new Set()
-  const copies = mapCompleteCopies(backups)
-  const complete = selectStateBackups(
-    backups.flatMap(({ backupManifest, broken }) => (broken === null ? backupManifest : [])),
-  ).filter(({ status }) => status === 'complete')
+  if (restores.length === 0) return []
+  const copies = mapCompleteCopies(inventory)
+  const backups = inventory.map(({ backupManifest }) => backupManifest)
+  const readable = new Map(
+    inventory.flatMap((one) => (one.broken === null ? [[one.backupManifest, one] as const] : [])),
+  )
+  const complete = selectStateBackups([...readable.keys()]).filter(({ status }) => status === 'complete')
 
-  const seenTopics = new Map<BackupManifest, ReadonlySet<string> | null>()
-  /** Whether this backup shows that the topics were deleted, so that no backup will ever have them. */
-  const areDeleted = async (backup: BackupManifest, topics: readonly string[]): Promise<boolean> => {
-    if (!seenTopics.has(backup)) {
-      const manifest = await tryReadManifest(store, backup, signal)
-      seenTopics.set(backup, manifest && new Set([...manifest.topics, ...manifest.left_out.map(({ topic }) => topic)]))
-    }
-    return topics.every((topic) => seenTopics.get(backup)?.has(topic) === false)
-  }
+  /** Whether a later load has taken at least as many records of this topic from the same backups. It holds them now. */
+  const isLoadedAgain = ({ note, repeats }: Restore, topic: RestoredTopic): boolean =>
+    restores.some(({ note: other, topics }) => {
+      const again = other.at > note.at ? topics.find(({ name }) => name === topic.name) : undefined
+      if (again === undefined || repeats.includes(other)) return again !== undefined
+      if (other.clusterId !== note.clusterId || !topic.logs || countRecords(again) < countRecords(topic)) return false
+      const sources = listRestoreSources(other, backups)
+      return listRestoreSources(note, backups).every((name) => sources.includes(name))
+    })
 
-  const unsaved = new Set<ResetNote>()
-  for (const { note, topics, clusters } of restores) {
-    const since = note.restoredAt ?? note.at
-    const lacking = topics.filter((topic) => clusters.every((id) => (copies.get(`${id} ${topic}`) ?? 0) <= since))
-    if (topics.length > 0 && lacking.length === 0) continue
-    const later = complete.findLast(
-      ({ cluster_id, date }) => clusters.includes(cluster_id) && parseInstant(date) > since,
+  return restores.flatMap((restore): UnsavedRestore | [] => {
+    const { note, topics, clusters } = restore
+    const at = note.restoredAt ?? note.at
+    const isSaved = (topic: RestoredTopic) =>
+      copies
+        .get(topic.name)
+        ?.some((copy) => isSameTopic(topic, copy) && clusters.includes(copy.cluster) && copy.at > at)
+    const lacking = topics.filter((topic) => !isSaved(topic))
+    if (topics.length > 0 && lacking.length === 0) return []
+
+    const later = complete.findLast(({ cluster_id, date }) => clusters.includes(cluster_id) && parseInstant(date) > at)
+    if (later === undefined) return { note, at, abandoned: null }
+    const present = groupBy(readable.get(later)?.topics.values() ?? [], ({ topic }) => topic)
+    const isPresent = (topic: RestoredTopic) => present.get(topic.name)?.some((copy) => isSameTopic(topic, copy))
+    if (lacking.some(isPresent)) return { note, at, abandoned: null }
+    const abandoned = lacking.filter((topic) => !isLoadedAgain(restore, topic)).map(({ name }) => name)
+    return abandoned.length === 0 ? [] : { note, at, abandoned }
+  })
+}
+
+/**
+ * Lists the topics that --forget-topic must name to give up this backup of abandoned restores. Each is the last topic of
+ * its name that a backup had before the restore, so `*@former` matches only once a backup has a still later one.
+ */
+export const listAbandonedTopics = (
+  inventory: readonly InventoriedBackup[],
+  backup: string,
+  restores: readonly UnsavedRestore[],
+): readonly Pick<TopicCoverage, 'topic' | 'id'>[] => {
+  const held = inventory.find(({ backupManifest }) => backupManifest.name === backup)
+  const names = new Set(Array.from(held?.topics.values() ?? [], ({ topic }) => topic))
+  return restores.flatMap(({ at, abandoned }) => {
+    const wanted = new Set(abandoned?.filter((name) => names.has(name)))
+    const earlier = inventory.filter(
+      (one) =>
+        one === held ||
+        (one.backupManifest.cluster_id === held?.backupManifest.cluster_id &&
+          parseInstant(one.backupManifest.date) <= at),
     )
-    if (later === undefined || !(await areDeleted(later, lacking))) unsaved.add(note)
-  }
-  return unsaved
+    const found =
+      wanted.size === 0
+        ? []
+        : earlier.flatMap(({ topics }) => [...topics.values()].filter(({ topic }) => wanted.has(topic)))
+    return [...new Map(found.map(({ topic, id }) => [topic, { topic, id }])).values()]
+  })
 }

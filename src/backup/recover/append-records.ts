@@ -11,7 +11,7 @@ import { type BackupMetadata, type GroupBackup, isGapBackupFault, listGroupsWith
 import { maxOffset } from '../offsets.ts'
 import type { CombinedPartition } from './combined-manifest.ts'
 import { findLoadedRecords } from './compare-records.ts'
-import type { StoredTopic } from './incarnations.ts'
+import type { StoredTopic, TopicPart } from './incarnations.ts'
 import {
   appendPartition,
   detectPartitioner,
@@ -19,7 +19,6 @@ import {
   type SegmentRewriter,
   toUnchangedSegment,
 } from './route-records.ts'
-import type { TopicPart } from './topic-sources.ts'
 
 /** The inputs of every function that combines the incarnations into one topic. */
 export interface CombineContext {

@@ -15,7 +15,7 @@ import { walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { SavedGroup } from '../../model/saved-survey.ts'
-import { type Instant, plural } from '../../units.ts'
+import { formatInstant, type Instant, parseInstant, plural } from '../../units.ts'
 import { type ArchiveManifest, createNextStartFinder, type TopicBackup } from '../format/manifest.ts'
 import { decodeIncomplete } from '../format/stored-reasons.ts'
 import { withBorrowedBuffer } from '../read/read-entries.ts'
@@ -31,10 +31,10 @@ import {
   type CombinedPartition,
   countCombinedRecords,
 } from './combined-manifest.ts'
-import { type OpenedStore, openStoredTopic, type StoredTopic } from './incarnations.ts'
+import { type OpenedStore, openStoredTopic, type StoredTopic, type TopicPart } from './incarnations.ts'
 import { combinePurgedTopic, type PurgeSummary } from './purged-records.ts'
 import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
-import type { TopicPart, TopicSources } from './topic-sources.ts'
+import type { TopicSources } from './topic-sources.ts'
 import { type Borrowing, type CompletedTopic, completeStoredTopic, describeTopicAtMoment } from './topic-state.ts'
 
 export interface CombineRequest {
@@ -55,6 +55,8 @@ export interface CombineRequest {
   readonly live: TopicBackup | null
   /** The groups' offsets in the original topic, from a saved survey that is newer than the topic's backup. */
   readonly laterOffsets: readonly SavedGroup[]
+  /** Set if the caller reads the segments that it needs. `transactional` is then always false. */
+  readonly skipsCheck?: true
 }
 
 export interface CombineSummary {
@@ -182,6 +184,23 @@ export const readAllSegments = async (
 export const listUnreadGroupReasons = ({ incomplete }: ArchiveManifest): readonly string[] =>
   incomplete.filter((why) => decodeIncomplete(why) === 'unread-groups')
 
+/** Warns if the recovery differs from an earlier load that kdr could not repeat. */
+const listUnrepeatedWarnings = (
+  { topic, sources: { unrepeated } }: CombineRequest,
+  restored: number,
+  appended: readonly { readonly stored: StoredTopic; readonly count: number }[],
+): readonly string[] => {
+  if (unrepeated === null) return []
+  const { at, records, isCut } = unrepeated
+  const earlier = appended.filter(({ stored }) => parseInstant(stored.archive.manifest.backup_date) <= at)
+  const found = restored + sumBy(earlier, ({ count }) => count)
+  if (found === records || (found > records && !isCut)) return []
+  return [
+    `kdr loaded ${plural(records, 'record')} into ${topic} at ${formatInstant(at)}, but a backup with them is ` +
+      `gone or damaged: this recovery has ${plural(found, 'record')} in their place`,
+  ]
+}
+
 export interface CombinedTopic {
   readonly archive: RestoreArchive
   readonly borrowing: Borrowing
@@ -251,7 +270,7 @@ export const combineTopic = async (
   ]
 
   // Read every segment, and open the later incarnations.
-  const transactional = await readAllSegments(segmentsToCheck, onProgress, signal)
+  const transactional = await readAllSegments(request.skipsCheck ? [] : segmentsToCheck, onProgress, signal)
   const later: LaterTopic[] = []
   for (const part of sources.appended) {
     const stored = await open(part)
@@ -264,6 +283,7 @@ export const combineTopic = async (
     .filter(({ offsets }) => offsets.length > 0)
   const { counts, placed } = await appendLaterTopics(context, combined, later, oldGroups)
   const appended = sumBy(counts, ({ count }) => count)
+  context.warnings.push(...listUnrepeatedWarnings(request, restored, counts))
 
   // Count the records of the saved copy that do not come back. If the copy is a later incarnation, they are those that
   // were neither appended nor loaded by an earlier restore. If it is the original topic, kdr must compare the offsets.

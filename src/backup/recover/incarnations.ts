@@ -3,6 +3,7 @@
 
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import type { Instant } from '../../units.ts'
 import { listClusterHistory } from '../choose/history.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import type { BackupManifest } from '../format/manifest.ts'
@@ -26,6 +27,25 @@ export interface OpenedStore {
    * larger one. A dry run has no such function.
    */
   readonly hold?: ReadLease['hold']
+  /** Opens a load that stands in for a backup (see topic-loads.ts). Returns null for the name of a real backup. */
+  readonly openLoad?: (name: string, signal: AbortSignal) => Promise<StoredTopic | null>
+}
+
+/** Describes one incarnation from which a recovery takes records. */
+export interface TopicPart {
+  readonly id: string | null
+  /** The backup that has this incarnation. null stands for the live topic, which the run saves first. */
+  readonly backup: { readonly name: string; readonly at: Instant } | null
+  /**
+   * The latest time at which the topic may have been deleted. Records between its backup and this time may be lost. It
+   * is null if the backup has all the records that are wanted.
+   */
+  readonly deletedBy: Instant | null
+  /**
+   * Whether an interrupted restore was loading this incarnation. If so, only its records that no earlier incarnation
+   * has are new.
+   */
+  readonly interrupted: boolean
 }
 
 /** A topic as one backup has it, with the earlier archives of its chain. */
@@ -37,11 +57,13 @@ export interface StoredTopic {
 
 /** Opens the chain of a backup for one topic, without reading a record. Throws the errors of `openBackupChain`. */
 export const openStoredTopic = async (
-  { store, keyring, hold }: OpenedStore,
+  { store, keyring, hold, openLoad }: OpenedStore,
   backup: string,
   topic: string,
   signal: AbortSignal,
 ): Promise<StoredTopic> => {
+  const loaded = await openLoad?.(backup, signal)
+  if (loaded) return loaded
   const chain = await openBackupChain(store, backup, keyring, signal)
   await hold?.(
     chain.map(({ manifest }) => manifest.name),

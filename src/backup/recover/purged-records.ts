@@ -233,7 +233,9 @@ export const choosePurgeSources = async (
   let mayHaveOlder = true
 
   for await (const chain of chains) {
-    const { name, date, chain: link } = chain.last
+    const { date, chain: link } = chain.last
+    // A load goes by the name of its first source, because the operator knows no other.
+    const { name } = chain.stored.archive.manifest
     mayHaveOlder = !hasReachedOldest || link.id === oldestChain
     if (!mayHaveOlder) break
     hasReachedOldest = link.id === oldestChain
@@ -254,7 +256,7 @@ export const choosePurgeSources = async (
     if (!hasRecords && !isRecent && searched.length > 0) continue
 
     logs = next
-    searched.push(name)
+    searched.push(chain.last.name)
     if (hasRecords) used.unshift(chain)
     const cut = chain.stored.partitions.filter(
       ({ partition, end }) => (logs[partition]?.added.length ?? 0) > 0 && end > (extents[partition]?.end ?? end),

@@ -7,52 +7,31 @@
 // - Otherwise kdr goes back from the live topic through one incident. It stops at an incarnation that was restored from
 //   an earlier one, or where the next older one ended more than a day earlier.
 //
+// An incarnation that kdr has loaded counts even if no backup has it: see topic-loads.ts.
+//
 // The live topic is the one that has the name in the cluster now. Before a recovery replaces it, kdr saves it as a
 // backup, the saved copy. An incident is a series of deletions and recreations, each within a day of the one before.
 
-import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { advise, kdr, kdrNext, kdrWithout, type Message } from '../../model/advice.ts'
-import { hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
-import { hours, type Instant, parseInstant } from '../../units.ts'
-import { findClusterBackup, findRemainder } from '../choose/latest.ts'
+import { type Instant, parseInstant } from '../../units.ts'
+import { findClusterBackup } from '../choose/latest.ts'
 import { describeTruncation, findTruncatedTopics, formatRestoreBeside } from '../choose/truncations.ts'
-import type { BackupManifest, TopicBackup } from '../format/manifest.ts'
-import { readCutTime } from '../moment/rewind.ts'
+import type { BackupManifest } from '../format/manifest.ts'
 import { formatGapRestore } from '../read/chain-gaps.ts'
-import { getGeneration, isSavedCopy, orderBackups } from '../read/chain-ids.ts'
-import { openArchive } from '../read/read-archive.ts'
-import type { BrokerConfigDefaults } from '../restore/topic-configs.ts'
-import { type FirstRecord, MAX_COMPARED_PARTITIONS, readFirstRecords } from './compare-records.ts'
+import { type FirstRecord, MAX_COMPARED_PARTITIONS } from './compare-records.ts'
 import {
-  createKeyLookup,
-  listIncarnations,
-  listUsableBackups,
-  NO_ID_PREFIX,
-  type OpenedStore,
-  openStoredTopic,
-  type StoredIncarnation,
-  type StoredTopic,
-} from './incarnations.ts'
-import { choosePurgeSources, listStoredExtents, type PurgeSources, resolveRetention } from './purged-records.ts'
-import { hadAnyRecord, listTopicChains } from './topic-history.ts'
-
-/** Describes one incarnation from which a recovery takes records. */
-export interface TopicPart {
-  readonly id: string | null
-  /** The backup that has this incarnation. null stands for the live topic, which the run saves first. */
-  readonly backup: { readonly name: string; readonly at: Instant } | null
-  /**
-   * The latest time at which the topic may have been deleted. Records between its backup and this time may be lost. It
-   * is null if the backup has all the records that are wanted.
-   */
-  readonly deletedBy: Instant | null
-  /**
-   * Whether an interrupted restore was loading this incarnation. If so, only its records that no earlier incarnation
-   * has are new.
-   */
-  readonly interrupted: boolean
-}
+  type Candidate,
+  INCIDENT_WINDOW_MS,
+  type IncarnationFinder,
+  isTrimmed,
+  openSearch,
+  type TopicSearch,
+} from './incarnation-finder.ts'
+import type { OpenedStore, StoredIncarnation, TopicPart } from './incarnations.ts'
+import { choosePurgeSources, type PurgeSources, resolveRetention } from './purged-records.ts'
+import { listPartNames } from './recipe.ts'
+import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-loads.ts'
 
 /** What the recovered topic is made of, in this order. */
 export interface TopicSources {
@@ -72,217 +51,15 @@ export interface TopicSources {
   /** Backups that may have more of the topic, and why kdr cannot use them. */
   readonly damage: readonly string[]
   readonly notes: readonly string[]
-}
-
-interface TopicSearch {
-  readonly topic: string
-  readonly clusterId: string | null
-  readonly toTime: Instant | null
-  /** The backup that the operator has named. */
-  readonly backup: string | null
-  /** Set with `--restore-purged`. The brokers' defaults decide the retention of a topic that has none of its own. */
-  readonly restorePurged?: { readonly defaults: BrokerConfigDefaults } | undefined
-  /** The live topic with the first records of some partitions, or null if no topic has this name now. */
-  readonly live: {
-    readonly id: string | null
-    readonly interrupted: boolean
-    readonly firsts: readonly FirstRecord[]
-    readonly extents: readonly OffsetExtent[]
-    readonly configs: TopicBackup['configs']
-  } | null
-  readonly now: Instant
+  /** The loads that stand in for backups among these sources, each with the backups that have its records. */
+  readonly loads: readonly { readonly name: string; readonly backups: readonly string[] }[]
+  /** A load after the original's backup that kdr cannot repeat. `isCut` is set if it went back to an earlier time. */
+  readonly unrepeated: { readonly at: Instant; readonly records: number; readonly isCut: boolean } | null
 }
 
 type SearchResult =
   | { readonly target: TopicSources; readonly remainder?: string }
   | { readonly blocked: string; readonly hint: Message }
-
-/** An incarnation that came and went within this time belongs to the same incident as the one before it. */
-const INCIDENT_WINDOW_MS = hours(24)
-
-/** An incarnation that the search has opened. `at` is the date of its last backup, or now for the live topic. */
-interface Candidate {
-  /** The topic id, or on a Kafka without topic ids a substitute that begins with `NO_ID_PREFIX`. */
-  readonly key: string
-  /** The last backup with this incarnation, or null for the live topic. */
-  readonly last: BackupManifest | null
-  readonly at: Instant
-  readonly interrupted: boolean
-  /** Reads the first record of some partitions. They show whether the topic was restored from an earlier one. */
-  readonly firsts: () => Promise<readonly FirstRecord[]>
-  readonly stored: StoredTopic | null
-  readonly extents: readonly OffsetExtent[]
-  readonly configs: TopicBackup['configs']
-}
-
-/** Whether Kafka has deleted records at the start of a log. */
-const isTrimmed = ({ extents }: Pick<Candidate, 'extents'>): boolean => extents.some(({ start }) => start > 0n)
-
-/** Lists the usable backups, and returns the search functions that the cases in the file's header share. */
-const openSearch = async (opened: OpenedStore, search: TopicSearch, signal: AbortSignal) => {
-  const { topic, live, now, toTime } = search
-  const { listing, backups, unusable } = await listUsableBackups(opened.store, search.clusterId, signal)
-  const onDamage = ({ name, date }: BackupManifest, why: string) => unusable.push({ name, date, why })
-  /** The opened backups that have only the settings of the topic. They show that it still existed then. */
-  const excluding = new Set<BackupManifest>()
-  const lookup = createKeyLookup(opened.store, new Set([topic]), onDamage, signal, (one) => excluding.add(one))
-  const findExcluding = (since: Instant, until = Infinity) =>
-    [...excluding].find(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
-
-  const open = async ({ key, last }: StoredIncarnation): Promise<Candidate> => {
-    const stored = await openStoredTopic(opened, last.name, topic, signal)
-    const configs = (await stored.archive.metadata(signal)).topics.find(({ name }) => name === topic)?.configs ?? {}
-    const interrupted = hasLoadModeConfigs(new Map(Object.entries(configs)))
-    return {
-      key,
-      last,
-      at: parseInstant(last.date),
-      interrupted,
-      stored,
-      extents: listStoredExtents(stored, topic),
-      configs,
-      firsts: () => readFirstRecords(stored, signal),
-    }
-  }
-
-  const current: Candidate | null = live && {
-    key: live.id ?? NO_ID_PREFIX,
-    last: null,
-    at: now,
-    interrupted: live.interrupted,
-    stored: null,
-    extents: live.extents,
-    configs: live.configs,
-    firsts: async () => live.firsts,
-  }
-
-  /** Yields the incarnations, newest first, beginning with the live topic. */
-  async function* listCandidates(): AsyncGenerator<Candidate> {
-    if (current !== null) yield current
-    for await (const found of listIncarnations(backups, topic, lookup))
-      if (found.key !== current?.key) yield await open(found)
-  }
-
-  /** Returns `TopicPart.deletedBy` for the incarnation whose last backup this is. */
-  const findDeletionTime = (last: BackupManifest): Instant | null => {
-    const at = parseInstant(last.date)
-    // A saved copy has lost nothing, because kdr deletes a topic only if its copy has all its records.
-    if (isSavedCopy(last) || (toTime !== null && at >= toTime)) return null
-
-    // Find the next backup that would have the topic if it still existed: one of the same chain, or one of the whole
-    // cluster. Only chains of the whole cluster have a number (generation) above 0.
-    const isReadable = (other: BackupManifest) => !unusable.some(({ name }) => name === other.name)
-    const next = backups.find(
-      (other) =>
-        parseInstant(other.date) > at &&
-        (other.chain.id === last.chain.id || getGeneration(other) > 0) &&
-        isReadable(other),
-    )
-
-    // If a later backup has only the topic's settings, the topic still existed then, and may have until now.
-    return Math.min(
-      next === undefined || findExcluding(at) !== undefined ? now : parseInstant(next.date),
-      toTime ?? now,
-    )
-  }
-
-  /**
-   * Describes an incarnation as a part. `isLast` is false for a copy that a later one continues, or that continues one.
-   */
-  const toPart = (
-    { key, last, interrupted }: Pick<Candidate, 'key' | 'last' | 'interrupted'>,
-    isLast = true,
-  ): TopicPart => ({
-    id: key.startsWith(NO_ID_PREFIX) ? null : key,
-    backup: last && { name: last.name, at: parseInstant(last.date) },
-    deletedBy: last !== null && isLast ? findDeletionTime(last) : null,
-    interrupted,
-  })
-
-  /** Describes the backups of this period that may hide records: damaged ones, and those that exclude the topic. */
-  const listDamage = (since: Instant, until = Infinity): readonly string[] => [
-    ...compact([findExcluding(since, until)]).map(
-      ({ name }) => `${name} leaves out the records of ${topic} on purpose`,
-    ),
-    ...unusable
-      .filter(({ date }) => parseInstant(date) > since && parseInstant(date) <= until)
-      .slice(0, 3)
-      .map(({ name, why }) => `kdr cannot use the backup ${name}, which may have more records of ${topic}: ${why}`),
-  ]
-
-  /**
-   * Returns whether an earlier recovery saved a copy of this incarnation before it deleted it. That copy need not be
-   * the incarnation's last backup, because a scheduled backup may have run between the copy and the deletion.
-   */
-  const wasSaved = async ({ key, at }: Candidate): Promise<boolean> => {
-    for (const copy of backups.filter(isSavedCopy))
-      if (at - parseInstant(copy.date) <= INCIDENT_WINDOW_MS && (await lookup(copy, topic)) === key) return true
-    return false
-  }
-
-  const listChains = (id: string) => listTopicChains(opened, backups, { topic, id }, signal, lookup)
-
-  /** Reads the first records of the live topic from its oldest backup, if Kafka has deleted them since. */
-  const readPurgedFirsts = async (): Promise<readonly FirstRecord[]> => {
-    let oldest: StoredTopic | undefined
-    if (live?.id != null && isTrimmed(live))
-      for await (const { stored } of listChains(live.id))
-        if (stored.partitions.some(({ records }) => records > 0)) oldest = stored
-    return oldest === undefined ? [] : readFirstRecords(oldest, signal)
-  }
-
-  /** Returns whether `later` begins, or once began, with a record that the other incarnation has. */
-  const hasRecordOf = async (later: Candidate, { stored }: Candidate): Promise<boolean> =>
-    stored !== null &&
-    ((await hadAnyRecord(opened, backups, stored, await later.firsts(), signal)) ||
-      (later === current && (await hadAnyRecord(opened, backups, stored, await readPurgedFirsts(), signal))))
-
-  /** Returns whether a finished restore has built `later` from `earlier`. */
-  const isRestoredFrom = async (later: Candidate, earlier: Candidate): Promise<boolean> =>
-    !later.interrupted && hasRecordOf(later, earlier)
-
-  /**
-   * Finds the last backup that has the topic and no records from after this time. It goes by the time at which the
-   * backup chose its end offsets, which is later than the backup's date.
-   */
-  const findLastBefore = async (time: Instant): Promise<StoredIncarnation | undefined> => {
-    let earlier = backups.filter(({ date }) => parseInstant(date) <= time)
-    for (;;) {
-      const found: StoredIncarnation | undefined = (await listIncarnations(earlier, topic, lookup).next()).value
-      if (found === undefined) return undefined
-      const archive = await openArchive(opened.store, found.last.name, opened.keyring, signal)
-      if ((await readCutTime(archive, signal)) <= time) return found
-      earlier = earlier.slice(0, earlier.indexOf(found.last))
-    }
-  }
-
-  /** Finds the last backup of a broken chain that has the lost topic. Later backups lack it, or have the live one. */
-  const findTopicRemainder = async () => {
-    const names = new Set(unusable.map(({ name }) => name))
-    const broken = orderBackups(listing.backups.filter(({ name }) => names.has(name))).map(({ backup }) => backup)
-    for await (const { key, last } of listIncarnations(broken, topic, lookup))
-      if (key !== current?.key || toTime !== null || search.restorePurged !== undefined)
-        return findRemainder(opened.store, listing, [last], signal)
-    return undefined
-  }
-
-  return {
-    backups,
-    lookup,
-    open,
-    listCandidates,
-    listChains,
-    hasRecordOf,
-    isRestoredFrom,
-    wasSaved,
-    findLastBefore,
-    toPart,
-    listDamage,
-    findTopicRemainder,
-  }
-}
-
-type IncarnationFinder = Awaited<ReturnType<typeof openSearch>>
 
 const describeOlderTopic = (topic: string, { last }: Candidate): string =>
   `the store has a still older topic ${topic}; to begin with that one, add --backup ${last?.name}`
@@ -314,17 +91,24 @@ const explainNoOldTopic = ({ topic, live }: TopicSearch, store: string, damage: 
  * Collects the incarnations of one incident, newest first. It stops at one that was restored from an earlier one, or
  * where the next older one ended more than `INCIDENT_WINDOW_MS` earlier.
  */
-const collectIncident = async (finder: IncarnationFinder, topic: string) => {
+const collectIncident = async (finder: IncarnationFinder, topic: string, usesLoad?: (load: NotedLoad) => boolean) => {
   const parts: Candidate[] = []
   // `lost` is the oldest incarnation so far that may be the topic to bring back. The live topic cannot be that one, nor
   // can a topic that an unfinished recovery has loaded, or has saved and deleted.
   let lost: Candidate | undefined
-  for await (const earlier of finder.listCandidates()) {
+  // A load is of no use once a later one has replaced its topic, or if it belongs to another incident.
+  const isWanted = (load: NotedLoad) =>
+    usesLoad?.(load) === true &&
+    parts.every(({ key }) => finder.findLoad(key) === undefined) &&
+    (lost === undefined || lost.at - load.at <= INCIDENT_WINDOW_MS)
+  for await (const earlier of finder.listCandidates(isWanted)) {
     for (const [at, later] of parts.entries())
       if (await finder.isRestoredFrom(later, earlier)) return { parts: parts.slice(0, at + 1), notes: [] }
     if (lost !== undefined && lost.at - earlier.at > INCIDENT_WINDOW_MS)
       return { parts, notes: [describeOlderTopic(topic, earlier)] }
     parts.push(earlier)
+    // A load already has the records of the earlier incarnations that were wanted.
+    if (earlier.isLoad) break
     if (earlier.last !== null && !earlier.interrupted && !(await finder.wasSaved(earlier))) lost = earlier
   }
   return { parts, notes: [] }
@@ -344,6 +128,8 @@ const toSources = (
   purged: null,
   damage: finder.listDamage(original.at),
   notes,
+  loads: [],
+  unrepeated: null,
 })
 
 /**
@@ -426,6 +212,22 @@ const explainUnfinishedRecovery = (topic: string): SearchResult => ({
   hint: advise`finish it first, with ${kdrWithout('--to-time', 'recover', 'topic', topic)}`,
 })
 
+/**
+ * Whether this load has given `earlier` purged records back that its last backup before --to-time lacks. Going back to
+ * that backup would purge them again.
+ */
+const hasPurgedRecordsOf = async (
+  finder: IncarnationFinder,
+  { recipe, logs }: NotedLoad,
+  earlier: Candidate,
+  lastBeforeTime: StoredIncarnation | undefined,
+): Promise<boolean> => {
+  if (recipe?.purged == null || recipe.original.id !== earlier.key) return false
+  if (lastBeforeTime?.key !== earlier.key) return true
+  const partitions = (await finder.open(lastBeforeTime)).stored?.partitions ?? []
+  return logs.some(([partition, start]) => (partitions[partition]?.first ?? 0n) > start)
+}
+
 /** Chooses the sources for --to-time, or returns null if the topic has no incarnation. */
 const chooseSourcesAtTime = async (
   finder: IncarnationFinder,
@@ -435,7 +237,8 @@ const chooseSourcesAtTime = async (
   // List the incarnations from the last one before --to-time up to the newest, oldest first.
   const lastBeforeTime = await finder.findLastBefore(toTime)
   const incarnations: Candidate[] = []
-  for await (const each of finder.listCandidates()) {
+  const isWanted = ({ at, recipe }: NotedLoad) => at <= toTime || recipe?.purged != null
+  for await (const each of finder.listCandidates(isWanted)) {
     incarnations.unshift(each)
     if (each.key === lastBeforeTime?.key) break
   }
@@ -446,8 +249,14 @@ const chooseSourcesAtTime = async (
   let original = incarnations[0] as Candidate
   let appended: Candidate[] = []
   for (const next of incarnations.slice(1)) {
-    // Stop at the incarnation that still existed at --to-time. All later ones were created after that time.
-    if ((appended.at(-1) ?? original).at >= toTime) break
+    const load = finder.findLoad(next.key)
+    if (load && (load.at <= toTime || (await hasPurgedRecordsOf(finder, load, original, lastBeforeTime)))) {
+      original = next
+      appended = []
+      continue
+    }
+    // Keep the incarnation that still existed at --to-time. All later ones were created after that time.
+    if (next.isLoad || (appended.at(-1) ?? original).at >= toTime) continue
 
     const isAnotherIncident: boolean = toTime - original.at > INCIDENT_WINDOW_MS
     let hasRecordsOfParts = false
@@ -463,7 +272,12 @@ const chooseSourcesAtTime = async (
   }
 
   const { key } = original
-  const base = lastBeforeTime?.key === key ? { ...original, last: lastBeforeTime.last } : null
+  // Until the first backup of a loaded topic, only its load has the records that Kafka has deleted since.
+  const loaded = lastBeforeTime?.key === key ? null : await finder.openLoad(key)
+  const lastCopy = [lastBeforeTime, loaded !== null && loaded.at <= toTime ? loaded : undefined].find(
+    (one) => one?.key === key,
+  )
+  const base = lastCopy ? { ...original, last: lastCopy.last } : null
   // The records between the base and --to-time come from the first copy after that time, because compaction and
   // retention have removed least from it.
   let continuation = base === null || base.last.name !== original.last?.name ? original : null
@@ -472,6 +286,7 @@ const chooseSourcesAtTime = async (
     .slice(0, MAX_CONTINUATION_PROBES)
     .reverse())
     if ((await finder.lookup(last, topic)) === key) continuation = { ...original, last }
+  if (base === null && loaded !== null && isTrimmed(original)) continuation = { ...original, last: loaded.last }
 
   // Unless incarnations are appended, damaged backups after the continuation hide nothing from before --to-time.
   const continuationDate =
@@ -487,6 +302,8 @@ const chooseSourcesAtTime = async (
       continuationDate > toTime ? continuationDate : undefined,
     ),
     notes: [],
+    loads: [],
+    unrepeated: null,
   }
   return { target }
 }
@@ -577,11 +394,20 @@ const searchSources = async (
   if (named !== null) return chooseNamedSources(finder, search, named)
   if (toTime !== null) return (await chooseSourcesAtTime(finder, search, toTime)) ?? nothingFound()
 
-  const { parts, notes } = await collectIncident(finder, topic)
+  // With --retained-only, the operator wants less of the old topic than a load with all its records has.
+  const usesLoad = ({ recipe }: NotedLoad) =>
+    search.retainedOnly !== true || recipe?.purged != null || recipe?.toTime != null
+  const { parts, notes } = await collectIncident(finder, topic, usesLoad)
   // The original is the oldest incarnation of the incident that is not the result of an interrupted restore.
   const originalIndex = parts.findLastIndex(({ interrupted }) => !interrupted)
   const original = parts[originalIndex]
-  if (original?.last != null) return { target: toSources(finder, original, parts.slice(0, originalIndex), notes) }
+  if (original?.last != null) {
+    const target = toSources(finder, original, parts.slice(0, originalIndex), notes)
+    const load = finder.findUnrepeatedLoad(original.at)
+    if (load === undefined) return { target }
+    const unrepeated = { at: load.at, records: countLoadedRecords(load), isCut: load.former?.toTime !== undefined }
+    return { target: { ...target, unrepeated } }
+  }
 
   // There is no earlier incarnation to bring back. If the live topic was truncated, say so, and name its backup.
   const truncations =
@@ -605,7 +431,8 @@ export const chooseTopicSources = async (
   search: TopicSearch,
   signal: AbortSignal,
 ): Promise<SearchResult> => {
-  const finder = await openSearch(opened, search, signal)
+  const withLoads = await withTopicLoads(opened, search.topic, signal)
+  const finder = await openSearch(withLoads, search, signal)
   const addRemainder = async (hint: Message): Promise<Message> => {
     const rest = await finder.findTopicRemainder()
     if (rest === undefined) return hint
@@ -619,5 +446,10 @@ export const chooseTopicSources = async (
   })
   if ('blocked' in found) return { ...found, hint: await addRemainder(found.hint) }
   const rest = found.target.damage.length > 0 ? await finder.findTopicRemainder() : undefined
-  return rest === undefined ? found : { ...found, remainder: rest.name }
+  const names = listPartNames(found.target)
+  const loads = withLoads.loads
+    .filter(({ name }) => names.includes(name))
+    .map(({ name, backups }) => ({ name, backups: backups.map((backup) => backup.name) }))
+  const target = { ...found.target, loads }
+  return rest === undefined ? { target } : { target, remainder: rest.name }
 }

@@ -1,8 +1,12 @@
 // Describes the topics that a restore has written, for its note. Until the next backup, only that note says how far
-// their logs must reach.
-import { sumBy } from '../../collections.ts'
+// their logs must reach, and where their records come from.
+import { groupBy, sumBy } from '../../collections.ts'
 import type { PartitionTable } from '../../model/partitions.ts'
+import type { Instant } from '../../units.ts'
+import { isExpiredGap } from '../format/manifest.ts'
 import type { PartitionRestorePlan } from '../restore/plan.ts'
+import type { StoredPartition } from '../restore/stored-partitions.ts'
+import type { FormerTopic, RecoveryRecipe } from './load-origin.ts'
 import type { ResetNote } from './notes.ts'
 
 type LoadedPartition = Pick<PartitionRestorePlan, 'target' | 'partition' | 'base' | 'records'>
@@ -13,6 +17,9 @@ export interface TopicLoad {
   /** All backups with their records, if a recovery has combined several. */
   readonly sources?: readonly string[]
   readonly partitions: readonly LoadedPartition[]
+  /** The former topic of each loaded one, by name. */
+  readonly formers?: ReadonlyMap<string, FormerTopic>
+  readonly recipe?: RecoveryRecipe
 }
 
 export type LoadedLogs = NonNullable<ResetNote['topics'][number]['logs']>
@@ -32,3 +39,41 @@ export const describeLoadedLogs = (
       table?.find({ topic: target, partition })?.leaderEpoch ?? -1,
     ]),
 })
+
+type PlannedPartition = LoadedPartition & Pick<PartitionRestorePlan, 'how'>
+type SourcePartition = Pick<StoredPartition, 'topic' | 'partition' | 'topicId' | 'end' | 'gaps'>
+
+/**
+ * Returns the offsets of a partition that mean the same as in the backup. The records before a range of expired offsets
+ * have moved up to close it, and the records after the backup's end come from another topic.
+ */
+const findKeptRange = (
+  { partition, base, records }: PlannedPartition,
+  source: SourcePartition,
+): FormerTopic['kept'][number] => {
+  const to = Math.min(Number(base) + records, Number(source.end))
+  const closedGaps = source.gaps.filter((gap) => isExpiredGap(gap) && Number(gap.to) <= to)
+  return [partition, Math.max(Math.min(Number(base), to), ...closedGaps.map((gap) => Number(gap.to))), to]
+}
+
+/** Describes the former topics of a load that has kept their names. `sources` has their partitions in the backup. */
+export const describeFormerTopics = (
+  partitions: readonly PlannedPartition[],
+  sources: readonly SourcePartition[],
+  toTime: Instant | null,
+): ReadonlyMap<string, FormerTopic> => {
+  const plans = groupBy(partitions, ({ target }) => target)
+  return new Map(
+    Array.from(
+      groupBy(sources, ({ topic }) => topic),
+      ([topic, logs]) => {
+        const byNumber = new Map(logs.map((log) => [log.partition, log]))
+        const kept = (plans.get(topic) ?? []).flatMap((plan) => {
+          const source = byNumber.get(plan.partition)
+          return plan.how === 'preserved' && source !== undefined ? [findKeptRange(plan, source)] : []
+        })
+        return [topic, { id: logs[0]?.topicId ?? null, kept, ...(toTime !== null && { toTime }) }]
+      },
+    ),
+  )
+}

@@ -9,6 +9,7 @@ import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
 import { parseChecksummedJson } from '../format/json.ts'
 import { listStoredObjects, putIfAbsent, readWholeObject } from '../small-objects.ts'
+import { formerTopicSchema, recipeSchema } from './load-origin.ts'
 import { type ClusterIds, sharesTopic } from './states.ts'
 
 const NOTES_FOLDER = 'resets/'
@@ -77,12 +78,16 @@ const noteSchema = v.object({
       original: v.optional(v.object({ name: v.string(), id: v.nullable(v.string()) })),
       /** For each loaded partition: its number, its first offset, its end offset, and its leader epoch. */
       logs: v.optional(v.array(v.tuple([v.number(), v.number(), v.number(), v.number()]))),
+      /** In a `loaded` note: the topic whose records were loaded, and which of its offsets were kept. */
+      former: v.optional(formerTopicSchema),
     }),
   ),
   /** The backup from which the topics of a `loaded` note come. */
   source: v.optional(v.string()),
   /** The further backups from which kdr recover topic has taken records. */
   otherSources: v.optional(v.array(v.string())),
+  /** How kdr recover topic has combined those backups. */
+  recipe: v.optional(recipeSchema),
   /** When the restore has finished, if another command has written its note later. */
   restoredAt: v.optional(v.number()),
   /** Set if the restore itself wrote the note. */

@@ -364,7 +364,7 @@ const toSmallLoss = async (
  * Compares the cluster with its earlier states. `reset` and `smallLoss` are the losses to report. `found` is a reset
  * with new ids that no note has settled, and `hasNewIds` says that it is still open.
  */
-export const compareTopics = async (context: ResetContext) => {
+export const compareTopics = async (context: ResetContext, loadedAt?: Instant) => {
   const { world, store, listing, present, signal } = context
   const isFormer = world.kind === 'config' ? (last: EarlierState) => isFormerCluster(context, last) : null
   const request = { name: world.name, present, now: world.ports.clock.now(), isFormer }
@@ -373,7 +373,9 @@ export const compareTopics = async (context: ResetContext) => {
   const withNewIds = search.found && (await judgeNewIds(await withReporters(), search.found))
 
   const cluster = { ports: world.ports, clusterId: present.clusterId }
-  const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: search.notes })
+  // A restore has just noted its load at `loadedAt`. It must still compare its topics with the backups before it.
+  const earlier = search.notes.filter(({ kind, at }) => kind !== 'loaded' || at !== loadedAt)
+  const finding = findTruncations({ ...context, ...cluster, backups: listing.backups, notes: earlier })
   const { truncations: all, unread } = await raceAbort(finding, signal).catch((error: unknown) =>
     withNewIds === null ? Promise.reject(error) : { truncations: [], unread: errorMessage(error) },
   )

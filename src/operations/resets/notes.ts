@@ -46,11 +46,25 @@ const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant, occasio
   closes: { at: loss.at, why, ...(why === 'restored' && occasion === 'backup' && { isAfterBackup: true }) },
 })
 
-const listTruncationNotes = ({ truncations }: Comparison, occasion: Occasion, at: Instant): readonly NewNote[] =>
+/** Adds the topics that have their records back, so that the prune waits for a backup of these very ids. */
+const withReturnedTopics = (closing: NewNote, { truncation }: ResetNote, { table }: ResetContext): NewNote => {
+  const names = closing.closes?.why === 'restored' ? (truncation?.topics ?? []) : []
+  return { ...closing, topics: names.map(({ name }) => ({ name, id: table.topic(name)?.id ?? null })) }
+}
+
+const listTruncationNotes = (
+  context: ResetContext,
+  { truncations }: Comparison,
+  occasion: Occasion,
+  at: Instant,
+): readonly NewNote[] =>
   truncations.flatMap(({ note, isNoted, closing }) => {
     const why = occasion === 'acceptance' && closing !== 'restored' ? 'accepted' : closing
     if (why === 'restored' && !isNoted) return []
-    return compact([!isNoted && note, why !== null && toClosingNote(note, why, at, occasion)])
+    return compact([
+      !isNoted && note,
+      why !== null && withReturnedTopics(toClosingNote(note, why, at, occasion), note, context),
+    ])
   })
 
 /**
@@ -118,14 +132,25 @@ const listNewIdNotes = async (
 }
 
 /** Notes how far a restore has filled some topics, so that kdr sees a loss before their next backup. */
-const listLoadNotes = ({ loaded, present: { clusterId }, table }: ResetContext, at: Instant): readonly NewNote[] => {
+const listLoadNotes = (
+  { loaded }: ResetTarget,
+  clusterId: string | null,
+  table: ResetContext['table'],
+  at: Instant,
+): readonly NewNote[] => {
   const topics = [...groupBy(loaded?.partitions ?? [], ({ target }) => target)].flatMap(([name, partitions]) => {
     const topic = table.topic(name)
-    return topic && isUserTopic(name) ? { name, id: topic.id, ...describeLoadedLogs(partitions, table) } : []
+    if (topic === undefined || !isUserTopic(name)) return []
+    const former = loaded?.formers?.get(name)
+    return { name, id: topic.id, ...describeLoadedLogs(partitions, table), ...omitUndefined({ former }) }
   })
   if (loaded === undefined || topics.length === 0) return []
   const otherSources = (loaded.sources ?? []).filter((name) => name !== loaded.backup)
-  const sources = { source: loaded.backup, ...(otherSources.length > 0 && { otherSources }) }
+  const sources = {
+    source: loaded.backup,
+    ...(otherSources.length > 0 && { otherSources }),
+    ...omitUndefined({ recipe: loaded.recipe }),
+  }
   return [{ kind: 'loaded', at, lastSeenAt: at, formerClusterId: clusterId, clusterId, topics, ...sources }]
 }
 
@@ -162,6 +187,12 @@ export const noteLosses = (
     const at = clock.now()
     const listing = await scanBackupStore(store, signal)
     const { clusterId, partitions: table, brokers, complete } = await kafka.metadata(signal)
+    const { user, host } = (await target.ports.openLocalState()).actor
+    const write = async (notes: readonly NewNote[]) => {
+      for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
+    }
+    // The next recovery and the prune depend on the note of a load, so it must not wait for a comparison that may fail.
+    await write(listLoadNotes(target, clusterId, table, at))
     if (!complete.known)
       throw new KdrError(`kdr cannot see all topics: ${complete.why}`, {
         code: 'cluster-not-seen',
@@ -172,17 +203,12 @@ export const noteLosses = (
     const present = { clusterId, topics, endpoints: brokers.map(({ endpoint }) => endpoint) }
     const after = occasion === 'backup' || occasion === 'restore' ? occasion : undefined
     const context = { ...target, store, listing, present, table, after, signal }
-    const comparison = await compareTopics(context)
+    const comparison = await compareTopics(context, target.loaded && at)
 
-    const { user, host } = (await target.ports.openLocalState()).actor
-    const write = async (notes: readonly NewNote[]) => {
-      for (const note of notes) await writeResetNote(store, { ...note, by: `${user}@${host}` }, signal)
-    }
     await write([
       // A reset may end only after the note of the logs that its old disks lack.
-      ...listTruncationNotes(comparison, occasion, at),
+      ...listTruncationNotes(context, comparison, occasion, at),
       ...(await listNewIdNotes(context, comparison, occasion, at)),
-      ...listLoadNotes(context, at),
     ])
     if (occasion === 'backup') await write(await listWitnessNotes(context, comparison, at))
     return comparison

@@ -1,15 +1,14 @@
 // Builds the tasks that recover one topic, which steps.ts arranges into numbered steps. Most are the tasks of a
 // restore. Their "backup" is made in memory, from the topic's old records and those that it has now.
 
+import { describeRecoveryOrigin } from '../../backup/recover/recipe.ts'
 import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
-import { compact } from '../../collections.ts'
 import { NO_DATA_OPTIONS } from '../../steps/data/context.ts'
 import {
   cacheTopicCombiner,
   combineTopicRecords,
   findTopicIncident,
-  listSourceBackups,
   reportTopicRecovery,
 } from '../../steps/data/find-topic.ts'
 import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/data/replace-topic.ts'
@@ -68,8 +67,9 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
     const groups = translateGroupOffsets(restore, clients)
     const schemaIds = planSchemaIdSkip(restore)
     const comparison = createRestoreComparison(restore, groups)
-    const listSources = () => compact([...listSourceBackups(incident.value().sources), records.value().saved?.name])
-    const noteLoad = noteLosses && ((loaded: TopicLoad) => noteLosses({ ...loaded, sources: listSources() }))
+    const describeOrigin = () =>
+      describeRecoveryOrigin({ ...incident.value(), ...data }, records.value().saved?.name ?? null)
+    const noteLoad = noteLosses && ((loaded: TopicLoad) => noteLosses({ ...loaded, ...describeOrigin() }))
 
     return {
       findIncident: incident.step,
@@ -98,7 +98,7 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       report: [
         reportRestore(restore, groups, comparison),
         reportTopicRecovery(incident, records),
-        ...noteTopicRestore(restore, comparison, noteLoad),
+        ...noteTopicRestore(restore, comparison, noteLoad, data.toTime),
       ],
     }
   }

@@ -21,12 +21,10 @@ import {
 } from '../../backup/recover/combined-archive.ts'
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
-import {
-  adviseOnRemainder,
-  chooseTopicSources,
-  type TopicPart,
-  type TopicSources,
-} from '../../backup/recover/topic-sources.ts'
+import { readLaterSurvey } from '../../backup/recover/later-survey.ts'
+import { listSourceBackups, migrateTopicSources } from '../../backup/recover/recipe.ts'
+import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
+import { adviseOnRemainder, chooseTopicSources, type TopicSources } from '../../backup/recover/topic-sources.ts'
 import {
   findTopicOwner,
   hasOnlyClientExtras,
@@ -39,9 +37,7 @@ import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
 import { toRecordChoices } from '../../backup/restore/restore-run.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import { describeRetention } from '../../backup/restore/topic-configs.ts'
-import { listSavedSurveys, readSavedSurvey } from '../../backup/saved-surveys.ts'
-import { findLastSurveyBeforeLoss } from '../../backup/survey-history.ts'
-import { compact, joinTruncatedBy, sumBy, unique } from '../../collections.ts'
+import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError, onKdrError } from '../../errors.ts'
@@ -51,7 +47,7 @@ import { decodeRecords } from '../../model/batches/records.ts'
 import { findBrokerDefaults, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
 import { listKnownValues } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
+import { KAFKA_STATE_TOPICS, type SavedGroup } from '../../model/saved-survey.ts'
 import type { Survey } from '../../model/survey.ts'
 import { type Shortfall, shortfall } from '../../model/verdict.ts'
 import type { ReadWorld } from '../../ports/world.ts'
@@ -194,43 +190,6 @@ const countOffsetsAfter = async (
   )
 }
 
-/**
- * Reads the last survey that was saved between a topic's last backup and its deletion. Returns how many offsets the
- * topic had gained by then, and the offsets of its groups. Returns null if there is no such survey.
- */
-const readLaterSurvey = async (
-  { store }: OpenedStore,
-  { topic, clusterId }: Pick<TopicIncident, 'topic' | 'clusterId'>,
-  { id, backup, deletedBy }: TopicPart,
-  signal: AbortSignal,
-): Promise<{ readonly atLeast: number; readonly groups: readonly SavedGroup[] } | null> => {
-  if (id === null || backup === null || deletedBy === null) return null
-  const surveys = (await listSavedSurveys(store, signal)).filter(
-    ({ takenAt }) => takenAt > backup.at && takenAt <= deletedBy,
-  )
-  const read = ({ name }: { readonly name: string }) =>
-    readSavedSurvey(store, name, signal).then((survey) => (survey.clusterId === clusterId ? survey : null))
-  const found = await findLastSurveyBeforeLoss({ surveys, read }, [{ name: topic, id, seenAt: backup.at }])
-  if (found === null) return null
-
-  const { manifest } = await loadManifestPair(store, backup.name, signal)
-  const backupEnds = new Map(
-    manifest.partitions.filter((row) => row.topic === topic).map((row) => [row.partition, BigInt(row.end)]),
-  )
-  const rows = [...iterateSavedPartitions(found.survey)].filter((row) => row.topic.id === id)
-  const groups = (found.survey.groups ?? []).map(({ group, offsets }) => ({
-    group,
-    offsets: offsets.filter((at) => at.topic === topic),
-  }))
-
-  return {
-    atLeast: sumBy(rows, ({ partition, lastStable }) =>
-      Math.max(0, Number((lastStable ?? 0n) - (backupEnds.get(partition) ?? 0n))),
-    ),
-    groups: groups.filter(({ offsets }) => offsets.length > 0),
-  }
-}
-
 /** Kafka Streams names its internal topics after the application, which is also its group. */
 const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
 
@@ -240,7 +199,7 @@ const resolveIncident = async (
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<TopicIncident>> => {
   const signal = world.clock.deadline(hours(1))
-  const openedStore = await openStore()
+  const openedStore = await withTopicLoads(await openStore(), topic, signal)
   if (KAFKA_STATE_TOPICS.has(topic))
     return {
       blocked: `${topic} is an internal topic of Kafka, which no backup has`,
@@ -277,6 +236,7 @@ const resolveIncident = async (
       clusterId,
       toTime,
       backup,
+      retainedOnly,
       restorePurged: restorePurged && { defaults: findBrokerDefaults(survey.contents) },
       live: liveFacts,
       now: foundAt,
@@ -355,16 +315,6 @@ export const describeUnsavedPeriod = ({ from, to, atLeast, damaged }: UnsavedPer
   return `records written from ${from} until the deletion (before ${to}) are in ${where}: ${count}`
 }
 
-/**
- * Returns the backups that the records come from, in order: `base` or those with the purged records, then the one that
- * continues them, then those of the later topics.
- */
-export const listSourceBackups = ({ base, purged, continuation, appended }: TopicSources): readonly string[] =>
-  unique([
-    ...(purged?.backups ?? compact([base?.backup?.name])),
-    ...[continuation, ...appended].flatMap((part) => part?.backup?.name ?? []),
-  ])
-
 const describeIncident = ({ topic, live, afterTime, sources }: TopicIncident, toTime: Instant | null): string => {
   if (live === null) return `${topic} does not exist`
   if (sources.purged !== null && sources.original.backup === null)
@@ -395,7 +345,7 @@ export const findTopicIncident = (
       chosenAt: null,
       remainder: null,
       ...journalled,
-      sources: { purged: null, ...(sources as object) },
+      sources: migrateTopicSources(sources),
     }),
     followUps: ({ topic, remainder }) =>
       remainder === null ? [] : [adviseOnRemainder(remainder, topic, options.store)],
@@ -484,8 +434,11 @@ export const cacheTopicCombiner = (openStore: RecoveryStoreOpener) => {
         detail: 'reading',
         measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
       })
-    if (cached?.key !== key)
-      cached = { key, combined: await combineTopic(await openStore(), request, progress, signal) }
+    if (cached?.key !== key) {
+      const opened =
+        sources.loads.length > 0 ? await withTopicLoads(await openStore(), topic, signal) : await openStore()
+      cached = { key, combined: await combineTopic(opened, request, progress, signal) }
+    }
     return cached.combined
   }
 }

@@ -1,13 +1,15 @@
 // The step that ends a restore of only some topics, data or metadata, which may have brought back the last part of a
 // loss. It tells other machines if so, and the operator if only the records are back.
-import type { TopicLoad } from '../../backup/resets/loaded-topics.ts'
+import { describeFormerTopics, type TopicLoad } from '../../backup/resets/loaded-topics.ts'
+import { listStoredPartitions } from '../../backup/restore/stored-partitions.ts'
+import { unique } from '../../collections.ts'
 import { createReceipt, perform, type Step } from '../../engine/step.ts'
 import { type ClusterReset, formatAccessRestore } from '../../judgement/store-evidence.ts'
 import { kdr, type Message } from '../../model/advice.ts'
 import { type FollowUp, shortfall } from '../../model/verdict.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { RestoreComparison } from './comparison.ts'
-import { type RestoreContext, restoresData } from './context.ts'
+import { openChosenChain, type RestoreContext, restoresData } from './context.ts'
 
 /**
  * Notes in the store what was loaded and which losses are over, and returns the reset that stays open. Returns null
@@ -33,11 +35,15 @@ const listFollowUps = (
   return [{ text, command: formatAccessRestore(backup) }]
 }
 
-/** Builds the step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. */
+/**
+ * Builds the step. It must come before that of note-restore.ts, whose note ends a reset by the records alone. A
+ * recovery passes its `toTime`, because it has cut the records before the restore gets them.
+ */
 export const noteTopicRestore = (
   restore: RestoreContext,
   comparison: RestoreComparison,
   note: TopicRestoreNoter | undefined,
+  toTime = restore.options.toTime,
 ): readonly Step[] => {
   const { topics, topicPrefix, store, what, isTopicRecovery } = restore.options
   if (note === undefined || topicPrefix !== null || (topics.length === 0 && what === 'all')) return []
@@ -58,9 +64,12 @@ export const noteTopicRestore = (
         ? { nothing: 'this restore lacks records' }
         : { target: { store } },
     preview: () => 'note in the backup store which losses are over',
-    act: async () => {
+    act: async (world, _, signal) => {
       const partitions = restoresData(restore) ? restore.plan.value().partitions : []
-      const reset = (await note({ backup: restore.chosen.value().name, partitions }))?.reset
+      const { archives } = await openChosenChain(restore, world, signal)
+      const sources = listStoredPartitions(archives, unique(partitions.map(({ topic }) => topic)))
+      const formers = describeFormerTopics(partitions, sources, toTime)
+      const reset = (await note({ backup: restore.chosen.value().name, partitions, formers }))?.reset
       return {
         isCompared: reset !== undefined,
         remainder: reset?.lacks ? { backup: reset.name, lacks: reset.lacks } : null,

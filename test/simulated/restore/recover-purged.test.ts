@@ -20,23 +20,8 @@ const [OLD, NEW, NEWER] = [numbered('old', 30), numbered('new', 12), numbered('n
 const PURGED = { restorePurged: true } as const
 
 class PurgedShop extends Shop {
-  /** Deletes all records but the last `left[partition]`. */
-  async purge(left: readonly number[] = []): Promise<void> {
-    const deletions = (await this.read()).flatMap((records, partition) => {
-      const before = (records.at(-1)?.offset ?? -1n) + 1n - BigInt(left[partition] ?? 0)
-      return before > 0n ? [{ topic: 'orders', partition, before }] : []
-    })
-    await this.simulation.write.restore.deleteRecords(deletions, NO_ABORT)
-  }
-
   async configure(configs: Readonly<Record<string, string>>): Promise<void> {
     await this.simulation.write.restore.alterTopics(new Map([['orders', configs]]), NO_ABORT)
-  }
-
-  async beginChain(): Promise<string> {
-    const name = await backUpSimulation(this.simulation, this.store, 'full')
-    await this.simulation.clock.sleep(1000)
-    return name
   }
 
   async undoPurge(data: Parameters<Shop['recover']>[1] = {}) {

@@ -4,10 +4,12 @@
 // A prune's journal has the same format as that of a recovery, so it appears in `kdr runs list`. It records the
 // question to the operator (a `Gate`), the answer, and every deletion before and after it happens. A prune does not use
 // the recovery engine itself, because that needs a cluster.
+
 import { createHash } from 'node:crypto'
 import type { PrunePlan } from '../../../../backup/prune/plan.ts'
 import { listBackupRemovals, type PruneResult, type RemovalJournal } from '../../../../backup/prune/remove.ts'
 import type { BackupInUse, PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
+import { listReadBackups, migrateTopicSources } from '../../../../backup/recover/recipe.ts'
 import type { RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { Gate, JournalOutcome } from '../../../../engine/events.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journal-values.ts'
@@ -240,9 +242,9 @@ const listBackupsOfTopicRun = (lines: RunSummary['lines']): readonly string[] =>
   lines.flatMap((line) => {
     if (line.type !== 'step.settled') return []
     if (line.step === 'combine-records') return (line.target as CombinedRecords).saved?.name ?? []
-    if (line.step !== 'find-topic') return []
-    const { base, continuation, original, appended } = (line.target as TopicIncident).sources
-    return [base, continuation, original, ...appended].flatMap((part) => part?.backup?.name ?? [])
+    return line.step === 'find-topic'
+      ? listReadBackups(migrateTopicSources((line.target as TopicIncident).sources))
+      : []
   })
 
 /** Lists the backups that running, killed or stopped restores from the store `where` still need. */

@@ -1,0 +1,70 @@
+// Says which backups a recovery of a topic uses, and how: for the operator, for the prune, and for the note of its
+// load. All functions are pure.
+import { compact, unique } from '../../collections.ts'
+import type { Instant } from '../../units.ts'
+import type { RecipePart } from '../resets/load-origin.ts'
+import type { TopicLoad } from '../resets/loaded-topics.ts'
+import type { TopicPart } from './incarnations.ts'
+import type { TopicSources } from './topic-sources.ts'
+
+/** Reads the sources in a journal. Those of an older kdr lack some fields. */
+export const migrateTopicSources = (journalled: unknown): TopicSources =>
+  ({ purged: null, loads: [], unrepeated: null, ...(journalled as object) }) as unknown as TopicSources
+
+const listNames = (parts: readonly (TopicPart | null)[]) => parts.flatMap((part) => part?.backup?.name ?? [])
+
+/** Replaces the name of each load by the backups that have its records. */
+const toBackupNames = ({ loads }: TopicSources, names: readonly string[]): readonly string[] =>
+  unique(names.flatMap((name) => loads.find((load) => load.name === name)?.backups ?? name))
+
+/**
+ * Returns the backups that the records come from, in order: `base` or those with the purged records, then the one that
+ * continues them, then those of the later topics.
+ */
+export const listSourceBackups = (sources: TopicSources): readonly string[] => {
+  const { base, purged, continuation, appended } = sources
+  return toBackupNames(sources, [...(purged?.backups ?? listNames([base])), ...listNames([continuation, ...appended])])
+}
+
+/** Lists every backup and load that the recovery opens, also for the settings and the groups alone. */
+export const listPartNames = ({ base, purged, continuation, original, appended }: TopicSources): readonly string[] => [
+  ...(purged?.searched ?? listNames([base])),
+  ...listNames([continuation, original, ...appended]),
+]
+
+/** Lists every backup that the recovery reads, except its saved copy. */
+export const listReadBackups = (sources: TopicSources): readonly string[] =>
+  unique([...listSourceBackups(sources), ...toBackupNames(sources, listPartNames(sources))])
+
+interface FinishedRecovery {
+  readonly sources: TopicSources
+  readonly withheld: readonly string[]
+  readonly foundAt: Instant
+  readonly chosenAt: Instant | null
+  readonly toTime: Instant | null
+  readonly retainedOnly?: true
+}
+
+/** Describes a recovery for the note of its load. `saved` names the copy of the live topic, if that needed one. */
+export const describeRecoveryOrigin = (
+  { sources, withheld, foundAt, chosenAt, toTime, retainedOnly }: FinishedRecovery,
+  saved: string | null,
+): Pick<TopicLoad, 'sources' | 'recipe'> => {
+  const toRecipePart = (part: TopicPart | null): RecipePart | null => {
+    const backup = part?.backup ?? (saved === null ? null : { name: saved, at: foundAt })
+    return part && backup && { ...part, backup }
+  }
+  const original = toRecipePart(sources.original)
+  const recipe = original && {
+    base: toRecipePart(sources.base),
+    continuation: toRecipePart(sources.continuation),
+    original,
+    appended: compact(sources.appended.map(toRecipePart)),
+    withheld: [...withheld],
+    purged: sources.purged && [...sources.purged.searched],
+    toTime,
+    retainedOnly: retainedOnly === true,
+    chosenAt,
+  }
+  return { sources: compact([...listSourceBackups(sources), saved]), ...(recipe && { recipe }) }
+}

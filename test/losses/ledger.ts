@@ -3,6 +3,7 @@
 export interface LedgerRecord {
   readonly topic: string
   readonly value: string
+  readonly timestamp: number
 }
 
 interface LedgerBackup {
@@ -27,7 +28,7 @@ export class LossLedger {
   backups: readonly LedgerBackup[] = []
   /** How many records the story has lost so far, also those without a backup. */
   lostCount = 0
-  /** The lost records that had a backup, until the operator gives them up. They stay here after a restore. */
+  /** The recovered records, and the lost ones that had a backup, until the operator gives them up. */
   readonly #owed = new Map<string, LedgerRecord>()
   /** The lost records of which kdr must still warn. */
   readonly #open = new Map<string, LedgerRecord>()
@@ -54,6 +55,27 @@ export class LossLedger {
     if (!records.some((record) => this.#isStored(record))) return
     for (const record of [...records, ...withTopic].filter((one) => this.#isStored(one)))
       for (const list of [this.#owed, this.#open]) list.set(record.value, record)
+  }
+
+  /** An old disk has replaced these records. The operator has put it back, so kdr need only keep their backups. */
+  displace(records: readonly LedgerRecord[]): void {
+    this.lostCount += records.length
+    for (const record of this.selectRecoverable(records)) this.#owed.set(record.value, record)
+  }
+
+  /** These lost records are back on their old disk. */
+  regain(records: readonly LedgerRecord[]): void {
+    for (const { value } of records) this.#open.delete(value)
+  }
+
+  /** Selects the records that a recovery of their topic must bring back. */
+  selectRecoverable(records: readonly LedgerRecord[]): readonly LedgerRecord[] {
+    return records.filter((record) => this.#isStored(record))
+  }
+
+  /** A recovery has loaded these records. From now on, the store must always have a backup of each. */
+  addRecovery(records: readonly LedgerRecord[]): void {
+    for (const record of records) this.#owed.set(record.value, record)
   }
 
   /** The operator has removed these records, or Kafka has expired them. */

@@ -106,7 +106,7 @@ const resolveMemory = async (
   for (const { reads, held } of unread) if (stopsRegistry && isKnownTrue(reads) && !held.known) return refuse(held.why)
 
   const inMemory = listKnownValues(running.map(({ held }) => held)).flat()
-  const newer = listSchemasNotIn(inMemory, replaySchemaRecords(backup.records).versions.map(toSchemaKey))
+  const newer = listSchemasNotIn(inMemory, replaySchemaRecords(backup.records, view.flavour).versions.map(toSchemaKey))
   if (newer.length === 0) return { target: found }
   return exportMemory(world, now, view, newer).then(
     (exportPath) => ({ target: { ...found, newer, exportPath } }),

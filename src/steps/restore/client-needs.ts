@@ -4,10 +4,10 @@
 
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { getBackupSchemasTopic } from '../../backup/read/saved-schemas.ts'
 import { listStatefulGroups } from '../../backup/restore/find-applications.ts'
 import { compact, unique } from '../../collections.ts'
 import { inspect, type Step } from '../../engine/step.ts'
-import { listAnsweringUrls } from '../../judgement/schema-registry.ts'
 import { isGroupRunning } from '../../model/contents.ts'
 import { nameCommand } from '../../model/kdr-command.ts'
 import { isKnownTrue } from '../../model/known.ts'
@@ -39,7 +39,7 @@ interface ClientFacts {
   readonly statefulGroups: readonly string[]
   /** The topics that no fence protects. */
   readonly unfenced: readonly string[]
-  readonly hasRunningRegistry: boolean
+  readonly schemasTopic: string
   /**
    * The topics and groups whose clients have met the restore: a client has used them before they were restored, or the
    * fence has refused it.
@@ -99,7 +99,8 @@ const listNeedsBeforeOpening = (facts: ClientFacts): readonly FollowUp[] =>
         text: compact([
           'stop the clients that run outside the platform, until their topics open. kdr cannot keep them out',
           // A run shows this advice before it has saved the registry's memory.
-          facts.hasRunningRegistry && `Before you stop the Schema Registry, run ${nameCommand('schemas export')}`,
+          facts.unfenced.includes(facts.schemasTopic) &&
+            `Before you stop a Schema Registry, run ${nameCommand('schemas export')}`,
         ]).join('. '),
         topics: facts.unfenced,
       },
@@ -197,7 +198,7 @@ export const showClientNeeds = (
       mustStopConnect: unconfirmed.length > 0,
       statefulGroups: listStatefulGroups(metadata),
       unfenced: planned.filter((topic) => !fencedTopics.has(topic) && !openTopics.has(topic)),
-      hasRunningRegistry: listAnsweringUrls(await world.survey([])).length > 0,
+      schemasTopic: getBackupSchemasTopic(metadata),
       met: {
         topics: unique([...progress.listWritten(), ...(isBeforeLoad ? [] : fenced)]),
         groups: (fenced.length > 0 && !isBeforeLoad ? groups : progress.listEarlyGroups()).map(({ group }) => group),

@@ -33,7 +33,7 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { getAccessPart, protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
-import { resolveRestorePlan } from '../restore/plan.ts'
+import { migrateRestorePlan, resolveRestorePlan } from '../restore/plan.ts'
 import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
 import type { TargetTrial } from '../restore/trial.ts'
 import type { RecoveryStoreOpener } from './context.ts'
@@ -188,6 +188,7 @@ export const planTopicRestore = (
       }))
       return { target: { ...planned.target, topics } }
     },
+    migrate: migrateRestorePlan,
     summary: ({ partitions, records, notes }) =>
       joinAdvice([`${plural(partitions.length, 'partition')}, ${plural(records, 'record')}`, ...notes], '; '),
   })

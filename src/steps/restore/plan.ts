@@ -604,6 +604,21 @@ export const resolveRestorePlan = async (
   }
 }
 
+/**
+ * Adds the fields that the journals of older releases lack. `beyond` lists the topics whose retention stays suspended;
+ * it is empty because those releases restored every retention at once.
+ */
+export const migrateRestorePlan = ({ topics, ...journalled }: Readonly<Record<string, unknown>>) => ({
+  earlier: NO_EARLIER_LOADS,
+  beyond: [],
+  reporterTopics: [],
+  forecast: null,
+  diskWarning: null,
+  producer: 'unassigned',
+  ...journalled,
+  topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic })) : topics,
+})
+
 export const checkRestoreTarget = (
   options: RestoreOptions,
   open: RestoreContext['open'],
@@ -624,20 +639,7 @@ export const checkRestoreTarget = (
     },
     shortfalls: (_, { earlier }) => listEarlierLoadShortfalls(earlier),
     followUps: ({ earlier }) => listEarlierLoadFollowUps(options, earlier),
-    // Journals of older releases lack these fields. `beyond` lists the topics whose retention stays suspended; it is
-    // empty because those releases restored every retention at once.
-    migrate: ({ topics, ...journalled }) => ({
-      earlier: NO_EARLIER_LOADS,
-      beyond: [],
-      reporterTopics: [],
-      forecast: null,
-      diskWarning: null,
-      producer: 'unassigned',
-      ...journalled,
-      topics: Array.isArray(topics)
-        ? topics.map((topic: object) => ({ replaces: null, unsaved: null, ...topic }))
-        : topics,
-    }),
+    migrate: migrateRestorePlan,
     preview: ({ topics }, commands) => ({
       sentence:
         `${plural(topics.length, 'topic')}, ` +

@@ -109,8 +109,8 @@ export interface Truncation extends NotedLoss {
   readonly isDisplaced?: boolean
 }
 
-/** Lists the topics that lacked records at the time `at`, and have got them back since. */
-const listReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncation[], at: Instant) => {
+/** Maps the topics that lacked records at the time `at`, and have got them back since, to those losses. */
+const mapReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncation[], at: Instant) => {
   // A backup right before the closing note already has the returned records.
   const isClosedSince = (loss: ResetNote, { closes, at: closedAt }: ResetNote) =>
     closes?.at === loss.at && closes.why === 'restored' && closedAt > at && closes.isAfterBackup !== true
@@ -118,7 +118,14 @@ const listReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncat
     found.some(({ note, lacking }) => note === loss && lacking.length === 0) ||
     notes.some((note) => isClosedSince(loss, note))
   const returned = notes.filter((note) => note.lastSeenAt < at && hasReturned(note))
-  return new Set(returned.flatMap(({ truncation }) => truncation?.topics.map(({ name }) => name) ?? []))
+  const topics = returned.flatMap(({ truncation }) => truncation?.topics ?? [])
+  return groupBy(topics, ({ name }) => name)
+}
+
+/** Whether only partitions of the `returned` losses have lost these records. An older note may mean any partition. */
+const isWithinReturned = ({ partitions }: ShrunkenTopic, returned: readonly ShrunkenTopic[] = []): boolean => {
+  const offsets = returned.map(mapLostOffsets)
+  return offsets.length > 0 && partitions.every((partition) => offsets.some((own) => own?.has(partition) ?? true))
 }
 
 /** Selects for each topic the largest of several measurements of one loss. */
@@ -194,8 +201,9 @@ export const findTruncations = async (search: TruncationSearch) => {
     const truncation = { ...read.truncation, topics: [...lacking] }
     const ids = { clusterId, formerClusterId: backup.cluster_id, topics: [] }
     const note: ResetNote = { kind: 'truncated', at: readAt, by: '', lastSeenAt: at, ...ids, truncation }
-    const returned = listReturnedTopics(notes, truncations, at)
-    const isDisplaced = !isRestored && lacking.every(({ name, isEmptied }) => returned.has(name) && !isEmptied)
+    const returned = mapReturnedTopics(notes, truncations, at)
+    const isDisplaced =
+      !isRestored && lacking.every((loss) => !loss.isEmptied && isWithinReturned(loss, returned.get(loss.name)))
     // On a Kafka without ids, a few shorter topics may only have been recreated.
     if (isReset(note) || lacking.some(({ id }) => id !== null))
       truncations.push({ note, backup, state: 'open', isNoted: false, lacking, isDisplaced })

@@ -33,6 +33,14 @@ export class LossLedger {
   /** The lost records of which kdr must still warn. */
   readonly #open = new Map<string, LedgerRecord>()
 
+  /** The records that are back on their old disk, and in no backup since. The newest backups lack them. */
+  readonly #regained = new Set<string>()
+  /** Those of them whose old backup the operator has given up. They count as never backed up. */
+  readonly #givenUp = new Set<string>()
+
+  /** The purged records, which an incremental backup still has if its chain had them. */
+  readonly #purged = new Set<string>()
+
   get isLossOpen(): boolean {
     return this.#open.size > 0
   }
@@ -45,15 +53,22 @@ export class LossLedger {
     return this.backups.some(({ records }) => records.has(value))
   }
 
+  #isWatched(record: LedgerRecord): boolean {
+    return this.#isStored(record) && !this.#givenUp.has(record.value)
+  }
+
   addBackup(name: string, isWhole: boolean, records: readonly LedgerRecord[]): void {
-    this.backups = [...this.backups, { name, isWhole, records: new Map(records.map((one) => [one.value, one])) }]
+    for (const { value } of records) for (const list of [this.#regained, this.#givenUp]) list.delete(value)
+    const parent = name.startsWith('incremental') ? this.backups.findLast((one) => one.isWhole) : undefined
+    const all = [...(parent?.records.values() ?? [])].filter(({ value }) => this.#purged.has(value)).concat(records)
+    this.backups = [...this.backups, { name, isWhole, records: new Map(all.map((one) => [one.value, one])) }]
   }
 
   /** `withTopic` has the records of the topics that the same event has removed. Alone, they are no loss. */
   lose(records: readonly LedgerRecord[], withTopic: readonly LedgerRecord[] = []): void {
     this.lostCount += records.length + withTopic.length
-    if (!records.some((record) => this.#isStored(record))) return
-    for (const record of [...records, ...withTopic].filter((one) => this.#isStored(one)))
+    if (!records.some((record) => this.#isWatched(record))) return
+    for (const record of [...records, ...withTopic].filter((one) => this.#isWatched(one)))
       for (const list of [this.#owed, this.#open]) list.set(record.value, record)
   }
 
@@ -65,17 +80,26 @@ export class LossLedger {
 
   /** These lost records are back on their old disk. */
   regain(records: readonly LedgerRecord[]): void {
-    for (const { value } of records) this.#open.delete(value)
+    for (const { value } of records) {
+      this.#open.delete(value)
+      this.#regained.add(value)
+    }
   }
 
-  /** Selects the records that a recovery of their topic must bring back. */
+  /** Selects the records that a recovery must bring back. It goes by the last backups of their topic. */
   selectRecoverable(records: readonly LedgerRecord[]): readonly LedgerRecord[] {
-    return records.filter((record) => this.#isStored(record))
+    return records.filter((record) => this.#isStored(record) && !this.#regained.has(record.value))
   }
 
   /** A recovery has loaded these records. From now on, the store must always have a backup of each. */
   addRecovery(records: readonly LedgerRecord[]): void {
+    this.#purged.clear()
     for (const record of records) this.#owed.set(record.value, record)
+  }
+
+  purge(records: readonly LedgerRecord[]): void {
+    this.remove(records)
+    for (const { value } of records) this.#purged.add(value)
   }
 
   /** The operator has removed these records, or Kafka has expired them. */
@@ -93,6 +117,10 @@ export class LossLedger {
     const kept = new Set(present.map(({ value }) => value))
     for (const value of [...this.#owed.keys()]) if (!kept.has(value)) this.#owed.delete(value)
     this.#open.clear()
+    for (const value of this.#regained) {
+      this.#givenUp.add(value)
+      this.#owed.delete(value)
+    }
   }
 
   /** Takes note of a prune, and returns what is wrong with it. */

@@ -36,7 +36,7 @@ const purge = async (stage: EpisodeStage, topic: string): Promise<Repair | null>
     purged.push(...cluster.read(partition, start, newStart))
     await cluster.deleteRecords(partition, newStart)
   }
-  ledger.remove(purged)
+  ledger.purge(purged)
   if (cluster.isDrawn(0.7)) await writeTo(stage, topic)
   stage.tell('purge', cluster.describeLogs())
   if (ledger.selectRecoverable(purged).length === 0) return null
@@ -51,7 +51,6 @@ const remove = async (stage: EpisodeStage, topic: string): Promise<Repair> => {
   const { cluster, ledger } = stage
   const [before, partitions] = [cluster.readAll(topic), cluster.listPartitions(topic).length]
   const recoverable = ledger.selectRecoverable(before)
-  ledger.remove(before.filter((record) => !recoverable.includes(record)))
   deleteSimTopic(cluster.simulation.state, topic)
   if (cluster.isDrawn(0.4)) await cluster.createTopic(topic, cluster.pick([1, partitions]))
   stage.tell('deletion by mistake', cluster.describeLogs())

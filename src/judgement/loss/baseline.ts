@@ -181,8 +181,9 @@ export const buildPartitionBaseline = (
   // then hides nothing.
   const unsound = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   // Kafka erases the eligible replicas when min ISR changes. Its present value then says nothing about the records, so
-  // one damaged copy may hide as much as all of them.
-  const damaged = eligible?.length === 0 && unsound > 0 ? replicas.length : unsound
+  // one damaged copy may hide as much as all of them. So may an older disk, which may have been the last in sync.
+  const mayHideRecords = unsound > 0 || copies.some(({ broker }) => olderDisks.includes(broker))
+  const damaged = eligible?.length === 0 && mayHideRecords ? replicas.length : unsound
   const hasRecordsWithoutMark = marks.length === 0 && copies.some(({ end }) => end > 0)
   const diskEpoch = Math.max(-1, ...copies.map(({ epoch }) => epoch ?? -1))
   const logStarts = copies.flatMap(({ logStart }) => logStart ?? [])

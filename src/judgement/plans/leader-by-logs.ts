@@ -55,11 +55,14 @@ const findDoubt = (
   compared: ReplicaComparison,
   logs: readonly ElectionCandidate[],
   isWhole: boolean,
+  olderDisks: readonly number[] = [],
 ): string | null => {
   const damaged = compared.copies.find(({ damage }) => damage === 'missing' || damage === 'foreign')
   if (damaged !== undefined) return describeReplicaDamage(damaged)
   const [emptied] = listEmptiedCopies(compared)
   if (emptied !== undefined) return `broker ${emptied.broker} may have lost its log`
+  const older = compared.replicas.filter((broker) => olderDisks.includes(broker))
+  if (older.length > 0) return `the disk of ${nameBrokers(older)} may be an older copy`
   if (compared.unread.length === 0) return isWhole ? null : 'no log has every record of the others'
 
   // Logs of one epoch are prefixes of each other. Otherwise only the disks show which is right, or which was emptied.
@@ -88,7 +91,7 @@ export const chooseLeaderByLogs = (now: Survey, facts: ReplicaFacts, row: Partit
   const trimmed = compared.behind.flatMap(({ copy, oldRecords }) =>
     oldRecords === undefined ? [] : [`broker ${copy.broker} lacks the oldest ${plural(oldRecords, 'record')}`],
   )
-  const [name, doubt] = [formatPartition(row), findDoubt(compared, logs, whole.length > 0)]
+  const [name, doubt] = [formatPartition(row), findDoubt(compared, logs, whole.length > 0, facts.olderDisks)]
   return {
     ...{ topic, partition, leaderEpoch, name, leader },
     reordered: replicas[0] === leader ? null : [leader, ...replicas.filter((id) => id !== leader)],

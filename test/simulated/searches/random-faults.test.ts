@@ -31,6 +31,7 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [12, 'recopy:b2,b1 wipe:b1 wait:11'],
   [23, 'raise:b2,b1 wipe:b1 wait:11'],
   [52, 'save recopy:b2,b3 save wipe:b3 wait:11 @4:killkdr'],
+  [1429, 'transact stop:b3 wait:1 rollback:b2 wait:11 minisr:cluster @1:kill:q2'],
 ]
 const DRAWN_EPISODES = Array.from({ length: countSeeds(28) }, (_, at): SeededPlan => [at + 1, drawPlan(at + 1)])
 

@@ -29,18 +29,16 @@ export interface LossHold {
   /** The hold ends if --forget-topic names all these topics. With null, that flag does not end it. */
   readonly topics: readonly { readonly topic: string; readonly id: string | null }[] | null
   /**
-   * The topics that a restore has left for later, or that the loss may have hit too. The hold ends only if
-   * --forget-topic has their own names.
+   * The topics of an open loss, those that a loss may have hit too, and those that a restore has left for later. The
+   * hold ends only if --forget-topic has their own names.
    */
   readonly deferred?: readonly string[]
 }
 
-const holdLostRecords = (backup: string, topics: LossHold['topics'], suspected?: readonly string[]): LossHold => {
+const holdLostRecords = (backup: string, topics: LossHold['topics'], suspected: readonly string[] = []): LossHold => {
   const of = topics === null ? '' : ` of ${joinTruncated(topics.map(({ topic }) => topic))}`
-  const why = `it has records${of} that the cluster has lost`
-  if (suspected === undefined) return { backup, topics, isOpenReset: false, why }
-  const wider = `${why}, and perhaps of ${joinTruncated(suspected)}`
-  return { backup, topics, isOpenReset: false, why: wider, deferred: suspected }
+  const wider = suspected.length === 0 ? '' : `, and perhaps of ${joinTruncated(suspected)}`
+  return { backup, topics, isOpenReset: false, why: `it has records${of} that the cluster has lost${wider}` }
 }
 
 /** Lists the later restores into the same cluster that have used a backup from before this one. */
@@ -126,7 +124,12 @@ const listHolds = (
     if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     const names = listLossBackups(loss, notes, backups)
-    if (!isOpenReset(loss)) return names.map((name) => holdLostRecords(name, topics, loss.note.truncation?.suspected))
+    if (!isOpenReset(loss)) {
+      const { suspected = [] } = loss.note.truncation ?? {}
+      // A schedule's `*@former` gives up no loss of which the operator has not been told.
+      const deferred = [...suspected, ...(loss.state === 'open' ? (topics ?? []).map(({ topic }) => topic) : [])]
+      return names.map((name) => ({ ...holdLostRecords(name, topics, suspected), deferred }))
+    }
     const why = advise`it has the data from before a reset that is still open; see ${kdr('diagnose')}`
     return names.map((backup) => ({ backup, why, isOpenReset: true, topics: null }))
   })

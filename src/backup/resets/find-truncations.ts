@@ -111,7 +111,6 @@ export interface Truncation extends NotedLoss {
 
 /** Maps the topics that lacked records at the time `at`, and have got them back since, to those losses. */
 const mapReturnedTopics = (notes: readonly ResetNote[], found: readonly Truncation[], at: Instant) => {
-  // A backup right before the closing note already has the returned records.
   const isClosedSince = (loss: ResetNote, { closes, at: closedAt }: ResetNote) =>
     closes?.at === loss.at && closes.why === 'restored' && closedAt > at && closes.isAfterBackup !== true
   const hasReturned = (loss: ResetNote) =>

@@ -116,7 +116,10 @@ const noteSchema = v.object({
       suspected: v.optional(v.array(v.string())),
     }),
   ),
-  /** Names the settled note by its time. `isAfterBackup` is set if kdr has seen that right after a backup. */
+  /**
+   * Names the settled note by its time. With `isAfterBackup`, the return of the records explains no loss that kdr finds
+   * later: the newest backup already has them, or kdr has compared it with the returned logs.
+   */
   closes: v.optional(
     v.object({ at: v.number(), why: v.picklist(CLOSING_REASONS), isAfterBackup: v.optional(v.literal(true)) }),
   ),

@@ -38,12 +38,13 @@ type NewNote = Omit<ResetNote, 'by'>
 /** Why kdr looks. With `acceptance`, the operator gives up what is lost. */
 type Occasion = 'backup' | 'restore' | 'acceptance' | 'check'
 
-const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant, occasion: Occasion): NewNote => ({
+/** `isCompared`: the newest backup has the returned logs, or kdr has just compared it with them. */
+const toClosingNote = (loss: ResetNote, why: ClosingReason, at: Instant, isCompared: boolean): NewNote => ({
   ...pick(loss, ['lastSeenAt', 'formerClusterId', 'clusterId']),
   kind: 'closed',
   at,
   topics: [],
-  closes: { at: loss.at, why, ...(why === 'restored' && occasion === 'backup' && { isAfterBackup: true }) },
+  closes: { at: loss.at, why, ...(why === 'restored' && isCompared && { isAfterBackup: true }) },
 })
 
 /** Adds the topics that have their records back, so that the prune waits for a backup of these very ids. */
@@ -54,7 +55,7 @@ const withReturnedTopics = (closing: NewNote, { truncation }: ResetNote, { table
 
 const listTruncationNotes = (
   context: ResetContext,
-  { truncations }: Comparison,
+  { truncations, unread }: Comparison,
   occasion: Occasion,
   at: Instant,
 ): readonly NewNote[] =>
@@ -63,7 +64,8 @@ const listTruncationNotes = (
     if (why === 'restored' && !isNoted) return []
     return compact([
       !isNoted && note,
-      why !== null && withReturnedTopics(toClosingNote(note, why, at, occasion), note, context),
+      why !== null &&
+        withReturnedTopics(toClosingNote(note, why, at, occasion === 'backup' || unread === null), note, context),
     ])
   })
 
@@ -104,7 +106,7 @@ const listNewIdNotes = async (
       (hasFormerIds(note, present) && unread === null) ||
       (note.clusterId === clusterId &&
         listSettlingNotes(selectClusterNotes(notes, present), note.lastSeenAt).length > 0)
-    return open.filter(isOver).map((note) => toClosingNote(note, 'restored', at, occasion))
+    return open.filter(isOver).map((note) => toClosingNote(note, 'restored', at, occasion === 'backup'))
   }
 
   const { lastSeenAt, before } = found

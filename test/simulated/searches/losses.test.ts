@@ -7,9 +7,10 @@ import { playLossStory } from '../../losses/story.ts'
 /**
  * These stories have every kind of step. Stories 3 and 59 fail if some returned partitions end the loss of a whole
  * topic. Stories 25 and 86 fail if a recovery or a prune forgets the sources of a recovered topic. Story 1159
- * fails if the return of one partition explains a new loss in another.
+ * fails if the return of one partition explains a new loss in another, and story 1791 if it explains a later
+ * loss. Story 543 fails if a schedule's `*@former` gives up an open loss.
  */
-const SAMPLE = [1, 3, 4, 5, 8, 9, 10, 21, 25, 59, 86, 1159]
+const SAMPLE = [1, 3, 4, 5, 8, 9, 10, 21, 25, 59, 86, 543, 1159, 1791]
 const STORIES = 36
 const COUNT = Number(process.env['KDR_SEEDS'] ?? STORIES)
 const isChosenByHand = process.env['KDR_SEED'] !== undefined || process.env['KDR_SEEDS'] !== undefined

@@ -20,6 +20,7 @@ interface CauseRow<Signal extends string> {
   readonly check?: RepairCheck
 }
 
+export const EXPIRED_CERTIFICATE_PATTERN = /CertificateExpired|certificate_expired|validity check failed/
 export const OPEN_FILES_PATTERN = /Too many open files/
 export const OPEN_FILES_ADVICE = 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again'
 export const DISK_ADVICE = 'check the disk, its mount and its permissions'

@@ -422,6 +422,8 @@ export interface ClusterNode {
   readonly repeatedErrors?: readonly RepeatedError[]
   /** The error with which the log of a stopped node ends, whether or not a pattern knows it. */
   readonly finalError?: string
+  /** The ports, files and settings that the error of a stopped node names, also outside the line that kdr quotes. */
+  readonly errorSubjects?: readonly string[]
   /** Set if the node's last process has ended before it served: see `findStartErrors`. */
   readonly startErrors?: readonly LoggedError[]
   /** Set if a broker runs without serving, and has just logged that it has no file descriptors left. */

@@ -58,6 +58,8 @@ export interface KraftView {
   readonly detached?: readonly number[]
   /** Set if a majority of the controllers run, and log that they know no leader. `error` quotes one of those logs. */
   readonly leaderless?: { readonly nodes: readonly string[]; readonly error?: string }
+  /** Set if every broker is fenced because the certificate of the leader has expired. It quotes a broker's log. */
+  readonly expiredCertificate?: string
   /** Configured voter ids, for when no leader answers. */
   readonly expectedVoters: Known<readonly number[]>
 }
@@ -142,6 +144,8 @@ export interface ZooKeeperView {
   readonly stallUnread?: string
   /** The migration znode shows a running ZooKeeper-to-KRaft migration: kdr does not change such clusters. */
   readonly migrating: Known<boolean>
+  /** Set if that znode exists although a broker is the controller, as after a rollback of the migration. */
+  readonly migrationLeftover?: true
 }
 
 export const hasServerMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean =>

@@ -216,6 +216,13 @@ export interface Disagreement {
   readonly expected: string | null
 }
 
+export interface StuckDeletion {
+  readonly topic: string
+  readonly since: Instant
+  /** The brokers that have a replica of the topic, and are not registered. */
+  readonly absent: readonly number[]
+}
+
 export interface UnfinishedCheck {
   /** What the check would have shown, such as `whether a broker flaps`. */
   readonly question: string
@@ -289,6 +296,8 @@ export interface Survey {
   readonly writeTest?: WriteTest
   /** The lasting disagreements of the servers. Omitted without the aspect `agreement`, or if kdr has found none. */
   readonly disagreements?: readonly Disagreement[]
+  /** The deletions of topics that do not end. Omitted without the aspect `agreement`, or if kdr has found none. */
+  readonly stuckDeletions?: readonly StuckDeletion[]
   /** How many partitions of a large cluster the search for disagreements has left out. Omitted if none. */
   readonly uncomparedPartitions?: number
   /** The checks whose reads have failed, where an optional field cannot say so. Omitted if there are none. */

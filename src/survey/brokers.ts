@@ -13,7 +13,7 @@ import {
   unknown,
   unknownDueTo,
 } from '../model/known.ts'
-import { type ClusterNode, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
+import { type ClusterNode, isNodeDown, isScaleDownLeftover, parsePodOrdinal } from '../model/node.ts'
 import type { PartitionTable } from '../model/partitions.ts'
 import { findBrokerById, type LogDir, type Survey, type SurveyedBroker } from '../model/survey.ts'
 import type { BrokerPing, MetadataView } from '../ports/kafka.ts'
@@ -101,7 +101,14 @@ const matchBrokerToNode = (
   const advertised = endpoints.join(', ')
   const [owner] = byId
   const [listener] = byAddress
-  if (byId.length > 1) return unknown(`${joinTruncatedNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
+  if (byId.length > 1) {
+    // If the broker is registered and only one of them runs, it is that one.
+    const [serving, ...others] = byId.filter((node) => !isNodeDown(node))
+    const hasOtherAddress = byAddress.some((node) => node !== serving)
+    return serving !== undefined && others.length === 0 && endpoints.length > 0 && !hasOtherAddress
+      ? known(serving.name, `advertised ${advertised}`)
+      : unknown(`${joinTruncatedNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
+  }
   if (owner !== undefined) {
     if (byAddress.length === 0 || byAddress.includes(owner)) return known(owner.name, owner.id.by)
     return unknown(

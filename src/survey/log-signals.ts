@@ -12,6 +12,7 @@ import { type ClusterNode, getFullLine, isNodeDown, type LogSignal } from '../mo
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import { type Instant, type Millis, minutes, parseInstant, seconds } from '../units.ts'
+import { listErrorSubjects } from './error-subjects.ts'
 import {
   CAUSE_PATTERN,
   findFinalError,
@@ -305,6 +306,19 @@ export const findStartErrors = (all: readonly string[]): ClusterNode['startError
   }))
 }
 
+/** Finds the error at the end of a stopped node's log, and the subjects of the first fatal error or else of that one. */
+export const findExitErrors = (lines: readonly string[]): Pick<ClusterNode, 'finalError' | 'errorSubjects'> => {
+  const finalError = findFinalError(lines)
+  const since = lines.findLastIndex((line) => PROCESS_START_PATTERN.test(line) || STARTED_PATTERN.test(line))
+  const isFatal = (line: string) => classifyEvent(shortenLogLine(line, MAX_MATCHED_CHARS)) === 'fatal'
+  const fatal = lines.flatMap((line, at) => (at > since && isFatal(line) ? [at] : []))
+  const final = finalError === undefined ? [] : [lines.findLastIndex((line) => line.includes(finalError.slice(0, 40)))]
+  const errorSubjects = (fatal.length > 0 ? fatal : final)
+    .map((at) => listErrorSubjects(lines, at))
+    .find(({ length }) => length > 0)
+  return omitUndefined({ finalError, errorSubjects })
+}
+
 /** Finds what the log of a node that does not serve shows beside its signals. */
 const findLoggedErrors = (
   lines: readonly string[],
@@ -312,7 +326,7 @@ const findLoggedErrors = (
   readAt: Instant,
   now: Instant,
 ): Partial<ClusterNode> => ({
-  ...(isNodeDown(node) ? omitUndefined({ finalError: findFinalError(lines) }) : findRecentErrors(lines, node, readAt)),
+  ...(isNodeDown(node) ? findExitErrors(lines) : findRecentErrors(lines, node, readAt)),
   // A node in a crash loop may run again, while the lines are those of its failed start.
   ...((isNodeDown(node) || hasLine(lines, FAILED_START_PATTERN)) &&
     omitUndefined({ startErrors: findStartErrors(lines) })),
@@ -330,6 +344,7 @@ const withoutLoggedErrors = (node: ClusterNode): ClusterNode => {
     finalError: _e,
     logsLoadedAt: _f,
     startErrors: _g,
+    errorSubjects: _h,
     ...rest
   } = node
   return rest
@@ -385,10 +400,11 @@ export const readLogSignals = async (
     const broker = findServing(node)
     if (broker === undefined) {
       if (!wants('signals', 'all-signals')) {
-        const { isOutOfFiles, hasLostQuorum, finalError, startErrors, logsLoadedAt } = findPrevious(node) ?? {}
+        const { isOutOfFiles, hasLostQuorum, finalError, errorSubjects, startErrors, logsLoadedAt } =
+          findPrevious(node) ?? {}
         return {
           ...withKeptSignals,
-          ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, startErrors, logsLoadedAt }),
+          ...omitUndefined({ isOutOfFiles, hasLostQuorum, finalError, errorSubjects, startErrors, logsLoadedAt }),
         }
       }
       const readAt = context.clock.now()

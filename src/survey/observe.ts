@@ -19,6 +19,7 @@ import { readAccessAndGroups, readClusterContents, readGroupProgress } from './c
 import { findCutOffBrokers } from './cut-off-brokers.ts'
 import { readDeniedPartitions } from './denied-partitions.ts'
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
+import { checkControllerCertificates } from './expired-controllers.ts'
 import { findFlappingBrokers } from './flapping.ts'
 import { readFullDiskUsage } from './full-disks.ts'
 import { findHungBrokers } from './hung-brokers.ts'
@@ -47,6 +48,7 @@ import { readRestoreSigns } from './restore-signs.ts'
 import { ALL_SCHEMAS_TIMEOUT_MS, DEFAULT_REGISTRY_SURVEY_SETTINGS, readRegistryView } from './schema-registry.ts'
 import { checkControllerActs } from './stalled-controller.ts'
 import { explainLag, listStillLagging } from './stalls.ts'
+import { readStuckDeletions } from './stuck-deletions.ts'
 import { readTieredLogs } from './tiered-logs.ts'
 import { completeReassignments } from './znode-reassignments.ts'
 
@@ -251,6 +253,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const contents = suppressUnhandledRejection(readContentAspects(context))
     const rebuildAspects = suppressUnhandledRejection(readRebuildAspects(context, rebuildQuery))
     const fullDiskUsage = suppressUnhandledRejection(readFullDiskUsage(context, discovered.members))
+    const stuckDeletions = suppressUnhandledRejection(readStuckDeletions(context, discovered))
     const declarations = suppressUnhandledRejection(readDeclarations(context))
     const [brokers, partitions] = await readBrokersAndPartitions(context, discovered)
     const reassigning = await completeReassignments(context, discovered, { brokers, partitions })
@@ -258,9 +261,9 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
     const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
       readLogSignals(context, discovered.members, brokers, isStalled),
-      checkControllerActs(context, discovered, brokers).then((each) =>
-        checkControllersLead(context, discovered.members, each),
-      ),
+      checkControllerActs(context, discovered, brokers)
+        .then((each) => checkControllersLead(context, discovered.members, each))
+        .then((each) => checkControllerCertificates(context, { ...discovered, brokers, coordination: each })),
       findFlappingBrokers(context, discovered, brokers, partitions)
         .then((each) => findCutOffBrokers(context, discovered, each))
         .then((each) => findHungBrokers(context, { ...discovered, reassigning }, each)),
@@ -284,6 +287,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       ...details,
       ...disagreements,
       ...(await readMetadataVersion(context, { members: nodes, brokers, coordination })),
+      ...(await stuckDeletions),
       ...(await denied),
       ...(await restoreSigns),
       ...(await refusal),

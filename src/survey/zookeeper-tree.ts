@@ -189,7 +189,7 @@ export interface ZooKeeperResponses {
   /** The cluster id. Its value is null if ZooKeeper has none. */
   readonly clusterId: Known<string | null>
   readonly controller: Known<number | null>
-  readonly migrating: Known<boolean>
+  readonly migration: Known<MigrationState>
   readonly topics: Known<readonly string[]>
 }
 
@@ -240,38 +240,46 @@ const parseControllerId = (node: ZNode | null): number | null => {
   return typeof id === 'number' && id >= 0 ? id : null
 }
 
+/** `leftover`: /migration names a KRaft controller, but /controller names a broker. */
+type MigrationState = 'none' | 'running' | 'leftover'
+
 /**
- * Whether a migration to KRaft is running (KIP-866): /controller has the epoch of a KRaft controller, or /migration
+ * Reads whether a migration to KRaft is running (KIP-866): /controller has the epoch of a KRaft controller, or /migration
  * names one (ZkMigrationLeadershipState; NONE has controller id -1). Any other unexpected value there also counts.
  */
-const readMigrating = async (zk: ZooKeeperReader, controller: ZNode | null, signal: AbortSignal): Promise<boolean> => {
+const readMigration = async (
+  zk: ZooKeeperReader,
+  controller: ZNode | null,
+  signal: AbortSignal,
+): Promise<MigrationState> => {
   const epoch = controller === null ? undefined : parseZnodeJson(controller).kraftControllerEpoch
-  if (typeof epoch === 'number' && epoch >= 0) return true
+  if (typeof epoch === 'number' && epoch >= 0) return 'running'
   const node = await zk.get('/migration', signal)
-  return node !== null && parseZnodeJson(node).kraft_controller_id !== -1
+  if (node === null || parseZnodeJson(node).kraft_controller_id === -1) return 'none'
+  return parseControllerId(controller) === null ? 'running' : 'leftover'
 }
 
-type ClusterZnodes = Pick<ZooKeeperResponses, 'registrations' | 'clusterId' | 'controller' | 'migrating' | 'topics'>
+type ClusterZnodes = Pick<ZooKeeperResponses, 'registrations' | 'clusterId' | 'controller' | 'migration' | 'topics'>
 export type ZooKeeperRequester = <T>(what: string, read: (signal: AbortSignal) => Promise<T>) => Promise<Known<T>>
 
 export const ZOOKEEPER_SOURCE = 'ZooKeeper'
 
 const readClusterZnodes = async (request: ZooKeeperRequester, zk: ZooKeeperReader): Promise<ClusterZnodes> => {
-  const [registrations, clusterId, controller, migrating, topics] = await Promise.all([
+  const [registrations, clusterId, controller, migration, topics] = await Promise.all([
     request('/brokers/ids', (signal) => readRegistrations(zk, signal)),
     request(CLUSTER_ID_ZNODE, (signal) => readClusterId(zk, signal)),
     request('/controller', async (signal) => parseControllerId(await zk.get('/controller', signal))),
     request('/controller, /migration', async (signal) =>
-      readMigrating(zk, await zk.get('/controller', signal), signal),
+      readMigration(zk, await zk.get('/controller', signal), signal),
     ),
     request('/brokers/topics', async (signal) => (await zk.children('/brokers/topics', signal)) ?? []),
   ])
-  return { registrations, clusterId, controller, migrating, topics }
+  return { registrations, clusterId, controller, migration, topics }
 }
 
 const buildUnknownZnodes = (why: string): ClusterZnodes => {
   const nothing = unknown(why, `${ZOOKEEPER_SOURCE} ${CLUSTER_ID_ZNODE}`)
-  return { registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing }
+  return { registrations: nothing, clusterId: nothing, controller: nothing, migration: nothing, topics: nothing }
 }
 
 /**

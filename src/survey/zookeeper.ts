@@ -4,7 +4,16 @@
 
 import { unique } from '../collections.ts'
 import { parseZooKeeperConnect } from '../model/formats/zookeeper-data.ts'
-import { isKnownTrue, type Known, known, mapKnown, unknown, unknownBecause, valueOrSafeChoice } from '../model/known.ts'
+import {
+  isKnownAs,
+  isKnownTrue,
+  type Known,
+  known,
+  mapKnown,
+  unknown,
+  unknownBecause,
+  valueOrSafeChoice,
+} from '../model/known.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
 import {
   countConfiguredVoters,
@@ -243,7 +252,8 @@ export const buildZooKeeperView = (
     clusterId: requireQuorum(responses.clusterId),
     brokerIds: requireQuorum(mapKnown(responses.registrations, (all) => all.map((registration) => registration.id))),
     controller: requireQuorum(responses.controller),
-    migrating: requireQuorum(responses.migrating),
+    migrating: requireQuorum(mapKnown(responses.migration, (state) => state !== 'none')),
+    ...(isKnownAs(responses.migration, 'leftover') && { migrationLeftover: true }),
   }
 }
 

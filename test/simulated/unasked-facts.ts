@@ -20,6 +20,7 @@ const OPTIONAL_FIELDS: Record<OptionalField, { aspects: SurveyAspect[]; isKept: 
   declarations: { aspects: ['declarations'], isKept: true },
   deniedPartitions: { aspects: ['transactions'], isKept: false },
   disagreements: { aspects: ['agreement'], isKept: false },
+  stuckDeletions: { aspects: ['agreement'], isKept: false },
   uncomparedPartitions: { aspects: ['agreement'], isKept: false },
   writeTest: null,
   capabilities: null,

@@ -339,7 +339,9 @@ const classifyByExit: FailureRule = (facts) => {
       null,
       node.lastExit.by,
     )
-  if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
+  // A process that fails before Kafka logs anything leaves the shutdown of the earlier process as the last signal.
+  const hasFailedSince = hasExitedWithError(node) && node.finalError !== undefined
+  if (findLogSignal(facts, 'controlled-shutdown') !== undefined && !hasFailedSince)
     return buildFailure(
       'exited',
       'yes',

@@ -59,6 +59,13 @@ export const hasExitedWithError = (node: ClusterNode): boolean => {
   return code > 0 && code < 128
 }
 
+/** Returns the known cause with which the log ends after an error exit. The JVM logs no fatal line of Kafka. */
+export const findFinalCause = (node: ClusterNode): LoggedCause | undefined => {
+  const line = findUnrecognisedError(node)
+  const cause = line === undefined ? undefined : FAILURE_CAUSES.find(({ pattern }) => pattern.test(line))
+  return line === undefined || cause === undefined ? undefined : { cause, line: stripCausedBy(line) }
+}
+
 /** Returns the error at the end of the log of a process that has exited with an error code. */
 const findUnrecognisedError = (node: ClusterNode): string | undefined =>
   hasExitedWithError(node) ? node.finalError : undefined
@@ -74,17 +81,26 @@ const quoteNewParts = ({ line, root }: LoggedError, quoted: string): string | nu
   return isNew(line) ? quoteWithRoot({ line, root }) : stripCausedBy(root)
 }
 
-/** Adds the first errors of a failed start to `cause`. The last words of a process often name only a consequence. */
-export const addStartErrors = ({ startErrors = [] }: ClusterNode, cause: string): string =>
+const addFirstErrors = ({ startErrors = [] }: ClusterNode, cause: string): string =>
   startErrors.reduce((quoted, error, at) => {
     const text = quoteNewParts(error, quoted)
     return text === null ? quoted : `${quoted}; ${at === 0 ? 'its first error' : 'it then repeated'}: ${text}`
   }, cause)
 
+/**
+ * Adds to `cause` the first errors of a failed start, and the port, file or setting that it omits. The last words of a
+ * process often name only a consequence.
+ */
+export const addStartErrors = (node: ClusterNode, cause: string): string => {
+  const quoted = addFirstErrors(node, cause)
+  const missing = (node.errorSubjects ?? []).filter((subject) => !quoted.includes(subject.replace(/^port /, '')))
+  return missing.length === 0 ? quoted : `${quoted} (the error names ${missing.join(', ')})`
+}
+
 /** Whether the node has exited because it did not reach the quorum, and has logged no reason for that. */
 export const hasOnlyMissedQuorum = (node: ClusterNode): boolean => {
   const line = findLastWords(node) ?? ''
-  return NO_QUORUM_PATTERN.test(line) && addStartErrors(node, line) === line
+  return NO_QUORUM_PATTERN.test(line) && addFirstErrors(node, line) === line
 }
 
 const findLastWords = (node: ClusterNode): string | undefined => {

@@ -20,7 +20,7 @@ import {
 } from '../starts/obstacles.ts'
 import { findMissingLeader } from '../starts/quorum-address.ts'
 import { findLoggedDamage, getZooKeeperView, isMeasured, listVolumeSizes } from '../survey-views.ts'
-import { addStartErrors, findLoggedCause } from './exit-cause.ts'
+import { addStartErrors, findFinalCause, findLoggedCause } from './exit-cause.ts'
 import { type BrokerStatus, listFailedLogDirs } from './status.ts'
 
 export type BrokerFailureKind =
@@ -435,7 +435,7 @@ const classifyByDamagedFile = (facts: FailureFacts, signals: readonly LogSignal[
 /** Reports the cause in the broker's log. A lack of memory is left to a later rule, since an empty disk matters more. */
 export const classifyByLog: FailureRule = (facts) => {
   if (!facts.signals.known) return null
-  const logged = findLoggedCause(facts.signals.value)
+  const logged = findLoggedCause(facts.signals.value) ?? findFinalCause(facts.node)
   // A full disk damages files again, and a file that cannot be mapped only looks damaged.
   const explainsDamage = logged?.cause.kind === 'disk-full' || logged?.cause.kind === 'memory-maps'
   const damaged = explainsDamage ? null : classifyByDamagedFile(facts, facts.signals.value)

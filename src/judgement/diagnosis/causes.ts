@@ -19,6 +19,7 @@ import { findLoggedCure } from '../starts/cures.ts'
 import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findStartObstacle } from '../starts/obstacles.ts'
 import { adviseOnUnreachedQuorum, findMissingLeader } from '../starts/quorum-address.ts'
+import { findSharedIdObstacle } from '../starts/shared-id.ts'
 import { findLoggedDamage, getKraftView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
 interface NodeCause {
@@ -62,7 +63,8 @@ const findCauseInLog = (now: Survey, node: ClusterNode): Cause | null => {
 }
 
 const findObstacleCause = (now: Survey, node: ClusterNode): Cause | null => {
-  const obstacle = findStartObstacle(now, node)
+  // With KRaft, a node whose id is taken keeps running, and tries to register again.
+  const obstacle = findStartObstacle(now, node) ?? findSharedIdObstacle(now, node)
   return obstacle && { kind: obstacle.kind, because: obstacle.because, advice: obstacle.cure }
 }
 

@@ -34,6 +34,7 @@ import { evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { listHangingTransactions } from './hanging-transactions.ts'
 import { refusesWrites } from './rules.ts'
 import { describeServingErrors } from './serving-errors.ts'
+import { describeStuckDeletions } from './stuck-deletions.ts'
 import { NO_USELESS_RESTART } from './warnings.ts'
 
 type ClientFindingKind =
@@ -48,6 +49,7 @@ type ClientFindingKind =
   | 'group-may-reset'
   | 'idle-group-outside-log'
   | 'internal-topic-not-creatable'
+  | 'deletion-stuck'
 
 export interface ClientFinding {
   readonly kind: ClientFindingKind
@@ -415,6 +417,11 @@ const findSlowBroker = (
   return { ...finding, text, advice: `${check} If it needs a restart:`, command }
 }
 
+const findStuckDeletions = (survey: Survey): ClientFinding | null => {
+  const stuck = describeStuckDeletions(survey)
+  return stuck && { kind: 'deletion-stuck', ...stuck, command: null }
+}
+
 const findBrokerErrors = (survey: SurveyWith<'brokers'>, { because }: Diagnosis): ClientFinding | null => {
   const errors = describeServingErrors(survey, spellCommands(because))
   if (errors === null) return null
@@ -451,6 +458,7 @@ export const judgeClients = (
     outside && findResettingGroups(outside.resetting, commands),
     outside && findIdleGroups(outside.idle, commands),
     ...uncreatable,
+    findStuckDeletions(survey),
   ])
   return { findings, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
 }

@@ -5,40 +5,23 @@
 // 2. An earlier rule that cannot be decided gives `unknown` instead, and names what could not be read.
 // 3. The verdict is `healthy` only if every rule is known to be false.
 //
-// The diagnosis then gets further details: full disks, repairs by hand, failing starts and the Kubernetes operator.
+// The causes of a failure then decide where the rules could not (apply-causes.ts). Full disks and the Kubernetes operator
+// only add details.
 
 import { compact } from '../../collections.ts'
-import {
-  advise,
-  adviseLongerTimeout,
-  joinAdvice,
-  type Message,
-  spellCommands,
-  uniqueMessages,
-} from '../../model/advice.ts'
+import { advise, adviseLongerTimeout, joinAdvice, type Message, uniqueMessages } from '../../model/advice.ts'
 import { type Capability, describeLacks, findLack } from '../../model/capabilities.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
-import {
-  type Diagnosis,
-  type DiagnosisClue,
-  findBrokerNode,
-  isQuorumHidden,
-  type Survey,
-  withDiagnosisReason,
-} from '../../model/survey.ts'
+import { type Diagnosis, type DiagnosisClue, findBrokerNode, isQuorumHidden, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
-import { formatManualRepair } from '../brokers/classify-failure.ts'
-import { adviseLateRollback, describeFailingStarts, findBadRollout, listOldRevisionNodes } from '../brokers/rollouts.ts'
-import { describeMixedVersions } from '../brokers/versions.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { addFullDisks } from '../full-disks.ts'
 import { describeOperator } from '../operator.ts'
-import { findQuorumRepair } from '../quorum/repairs.ts'
-import { findAnyKraftObstacle } from '../starts/zookeeper-disk.ts'
+import { findMigrationLeftover } from '../quorum/migration.ts'
 import { getZooKeeperView } from '../survey-views.ts'
-import { describeNodeCauses } from './causes.ts'
+import { applyCauses } from './apply-causes.ts'
 import { buildProblemDiagnosis, type EvaluatedRule, listOpenQuestions } from './incidents.ts'
 import { explainMissingSetting } from './missing-settings.ts'
 import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule } from './rules.ts'
@@ -157,13 +140,13 @@ const diagnoseProblem = (
 /** Returns a function that carries out the three steps in the header of this file. */
 const createRuleMatcher =
   (table: DiagnosisTable) =>
-  (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
-    const facts = buildDiagnosisFacts(survey, context)
+  (facts: DiagnosisFacts): Diagnosis => {
+    const { survey } = facts
     const whyUndiagnosable = findUndiagnosableReason(facts, table)
     if (whyUndiagnosable !== null) return buildUnknownDiagnosis(whyUndiagnosable, facts, [])
 
     const migrating = getZooKeeperView(survey)?.migrating ?? null
-    if (migrating?.known === true && migrating.value) {
+    if (migrating?.known === true && migrating.value && findMigrationLeftover(survey) === null) {
       const why = 'a ZooKeeper-to-KRaft migration is running (KIP-866): kdr does not change such clusters'
       return buildUnknownDiagnosis(why, facts, [evidenceFor('unknown', why, migrating.by)], adviseOnMigration())
     }
@@ -205,71 +188,12 @@ const createRuleMatcher =
     return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated, survey))
   }
 
-/**
- * Replaces the advised recovery with a repair by hand, if the platform cannot run a controller or ZooKeeper server. No
- * recovery helps until that is repaired. Brokers need no such handling here, because their recovery prints the repair
- * itself.
- */
-const addQuorumRepair = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
-  const repair =
-    diagnosis.verdict === 'unknown' || diagnosis.recovery?.scenario === 'zookeeper' ? findQuorumRepair(survey) : null
-  if (repair === null) return diagnosis
-  return {
-    ...diagnosis,
-    because: advise`${diagnosis.because}; ${repair.because}`,
-    ...NO_RECOVERY,
-    instead: formatManualRepair(repair),
-  }
-}
-
-/** Returns the reason of the diagnosis, followed by the causes and the versions that it does not name yet. */
-const addCauses = ({ verdict, because }: Diagnosis, survey: Survey): Message => {
-  const reason = joinAdvice([because, ...describeFailingStarts(survey, spellCommands(because))], '; ')
-  const quoted = spellCommands(reason)
-  const versions = describeMixedVersions(survey)
-  return joinAdvice(
-    compact([
-      reason,
-      ...describeNodeCauses(survey, verdict, quoted, (findBadRollout(survey) ?? adviseLateRollback(survey)) !== null),
-      versions !== null && !quoted.includes(versions) && versions,
-    ]),
-    '; ',
-  )
-}
-
-/**
- * Adds to the diagnosis why nodes fail at their start. If a Kubernetes rollout has broken them, a rollback replaces the
- * advised recovery, because the pods that a recovery creates would fail too.
- */
-const addFailingStarts = (diagnosis: Diagnosis, survey: Survey): Diagnosis => {
-  if (diagnosis.verdict === 'healthy') return diagnosis
-
-  const rollback = adviseLateRollback(survey)
-  // When there is a recovery to advise, the screen does not show `instead`. So the rollback goes into the reason.
-  const hasRecovery = diagnosis.recovery !== null
-  const because = joinAdvice(compact([addCauses(diagnosis, survey), hasRecovery && rollback]), '; ')
-  const withCauses = withDiagnosisReason(diagnosis, because)
-  const badRollout = findBadRollout(survey)
-  if (badRollout !== null) return { ...withCauses, ...NO_RECOVERY, instead: badRollout.instead }
-  // Such nodes look like controllers that have lost their metadata. Only the recovery of other brokers can still help.
-  const kraftObstacle = findAnyKraftObstacle(survey)
-  if (kraftObstacle !== undefined && !['single-broker', 'multi-broker'].includes(diagnosis.verdict))
-    return { ...withCauses, ...NO_RECOVERY, instead: kraftObstacle.cure }
-  if (rollback !== null && !hasRecovery)
-    return { ...withCauses, instead: joinAdvice(compact([withCauses.instead, rollback]), '; ') }
-
-  const [oldRevisionNode] = diagnosis.verdict === 'unknown' ? listOldRevisionNodes(survey) : []
-  if (oldRevisionNode === undefined) return withCauses
-  const instead = advise`look again when ${oldRevisionNode.name} has exited, or replace it by hand: ${oldRevisionNode.rollout?.command}`
-  return { ...withCauses, instead }
-}
-
 /** Returns the function that diagnoses a survey with this table. That function is pure and never throws. */
 export const createDiagnoser =
   (table: DiagnosisTable) =>
   (survey: Survey, context: DiagnosisContext = {}): Diagnosis => {
-    const matched = addFullDisks(createRuleMatcher(table)(survey, context), survey)
-    const diagnosis = addFailingStarts(addQuorumRepair(matched, survey), survey)
+    const facts = buildDiagnosisFacts(survey, context)
+    const diagnosis = applyCauses(addFullDisks(createRuleMatcher(table)(facts), survey), facts)
     const down = diagnosis.verdict === 'single-broker' || diagnosis.verdict === 'multi-broker' ? diagnosis.brokers : []
     const notes = !hasFacts(survey, 'members')
       ? []

@@ -5,14 +5,18 @@ import { joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { type Disagreement, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { isExpiredCertificate } from '../starts/last-change.ts'
 import { type DiagnosisTableRule, RULE_NOT_APPLICABLE, type RuleResult, ruleMatches } from './rules.ts'
 
 const AT_RISK = 'at-risk'
 
-const adviseOnFetcher = (broker: number, error: string): string =>
-  /Authoriz/i.test(error)
+const adviseOnFetcher = (broker: number, error: string): Message => {
+  if (isExpiredCertificate(error))
+    return advise`renew the certificates between the brokers. Then restart each broker in turn: ${kdr('recover', 'single-broker', '--broker', 'ID')}`
+  return /Authoriz/i.test(error)
     ? 'give the principal of the brokers the permission ClusterAction on the cluster (kafka-acls), or add it to super.users'
     : `read the log of broker ${broker}, and repair its connection to the other brokers`
+}
 
 const checkFetchers = (survey: Survey, ids: readonly number[]): RuleResult | null => {
   const failing = ids.flatMap((id) => {

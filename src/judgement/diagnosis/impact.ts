@@ -122,6 +122,7 @@ const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
   'group-may-reset',
   'idle-group-outside-log',
   'internal-topic-not-creatable',
+  'deletion-stuck',
 ])
 
 /** Describes the impact when no partition lacks a leader or a replica. */

@@ -3,7 +3,15 @@
 
 import { compact, groupBy } from '../../collections.ts'
 import { adviseLogin } from '../../model/acl-advice.ts'
-import { advise, adviseDoctor, adviseLongerTimeout, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import {
+  advise,
+  adviseDoctor,
+  adviseLongerTimeout,
+  kdr,
+  kdrNext,
+  type Message,
+  spellCommands,
+} from '../../model/advice.ts'
 import { isDenied, isKnownTrue, isUnknownBecause, type Known, valueForDisplay } from '../../model/known.ts'
 import { NO_RECOVERY } from '../../model/recovery.ts'
 import { type Diagnosis, type DiagnosisClue, mayBeElecting, type Survey } from '../../model/survey.ts'
@@ -23,6 +31,7 @@ export const adviseOnMigration = () => ({
 })
 
 const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis'
+export const UNKNOWN_BESIDE_CURE_WARNING = 'do not restart, stop or delete anything else because of this diagnosis'
 
 /** Advises on a namespace without nodes. It may be deleted or mistyped, or have pods with labels unknown to kdr. */
 const adviseWithoutNodes = (): Message =>
@@ -155,6 +164,12 @@ const findAccessHint = (survey: Survey): Message => {
   if (all.some(isDenied)) return adviseOnDenial(survey)
   return all.some(isFailedRead) || hasUnreachedBroker(survey) ? adviseDoctor() : adviseSecondLook()
 }
+
+/** Whether the diagnosis is `unknown`, and has no warning or advice beyond how to repeat a read that has failed. */
+export const hasOnlyAccessHint = ({ verdict, doNot, instead }: Diagnosis, survey: Survey): boolean =>
+  verdict === 'unknown' &&
+  doNot.every((warning) => warning === UNKNOWN_VERDICT_WARNING) &&
+  spellCommands(instead) === spellCommands(findAccessHint(survey))
 
 /** Returns why kdr cannot judge anything, or null if it can. */
 export const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: DiagnosisTable): string | null => {

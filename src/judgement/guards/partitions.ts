@@ -43,6 +43,7 @@ import {
   joinTruncatedNames,
   listNames,
 } from '../findings.ts'
+import { isFencedWithoutQuorum } from '../quorum/expired.ts'
 import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, type Refusals } from './define.ts'
@@ -296,7 +297,7 @@ export const checkCombinedNodeMinIsr = (
   now: SurveyWith<'members'>,
   { member: node }: { readonly member: string },
 ): Refusals => {
-  if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
+  if (findNodeByName(now, node)?.roles.includes('broker') !== true || isFencedWithoutQuorum(now, node)) return null
   const [broker] = listBrokersOnNodes(now, [node])
   return broker === undefined
     ? buildUnknownRefusal(MIN_ISR_GUARD, `kdr cannot see which broker runs in ${node}`, [node])

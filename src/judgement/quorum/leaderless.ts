@@ -10,10 +10,11 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { findExitCause } from '../brokers/exit-cause.ts'
 import { BROKER_STARTUP_MS } from '../brokers/status.ts'
 import { joinTruncatedNames } from '../findings.ts'
-import { isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
+import { isExpiredCertificate, isRefusedLogin, UNDO_LOGIN_ADVICE } from '../starts/last-change.ts'
 import { findDiskObstacle } from '../starts/obstacles.ts'
 import { adviseOnQuorumSettings, differsFromPeers } from '../starts/quorum-address.ts'
 import { getKraftView, isWaitingFor } from '../survey-views.ts'
+import { RENEW_CERTIFICATES_ADVICE } from './expired.ts'
 import { getQuorumStatus, type QuorumNode, type QuorumStatus } from './status.ts'
 
 /** A failure of the quorum that only a person can repair. */
@@ -21,6 +22,9 @@ export interface QuorumDeadEnd {
   readonly because: string
   readonly cure: Message
 }
+
+/** Brokers may still serve over their old connections, so kdr stops no node. */
+const RESTART_RENEWED_ADVICE = `${RENEW_CERTIFICATES_ADVICE}. Then restart each node of the quorum in turn on its own disk, without waiting for it to be ready`
 
 const listNodes = (now: Survey, members: readonly QuorumNode[]): readonly ClusterNode[] =>
   compact(members.map(({ name }) => findNodeByName(now, name)))
@@ -63,6 +67,7 @@ export const findLeaderlessQuorum = (now: Survey): QuorumDeadEnd | null => {
     quoteBrokerExit(now),
     leaderless?.error,
   ]).join('; ')
+  if (unwritable === undefined && isExpiredCertificate(because)) return { because, cure: RESTART_RENEWED_ADVICE }
   const undo = isRefusedLogin(because) ? `${UNDO_LOGIN_ADVICE}. If there was none, ` : ''
   return { because, cure: unwritable?.disk.cure ?? `${undo}${adviseOnQuorumSettings(nodes)}` }
 }

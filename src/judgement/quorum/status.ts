@@ -31,6 +31,7 @@ import {
 } from '../findings.ts'
 import { findUnreadWorkload, getZooKeeperView } from '../survey-views.ts'
 import { getStartPriority } from './address-swap.ts'
+import { describeExpiredControllers } from './expired.ts'
 import {
   explainForgetfulQuorum,
   type ForeignEnsemble,
@@ -40,6 +41,7 @@ import {
   getWorkloadName,
   listScaledAwayVoters,
 } from './identity.ts'
+import { refuseDuringMigration } from './migration.ts'
 
 /** Whether a disk has the metadata. `unknown` means that it could not be read, not that it is empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -418,11 +420,8 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
   const quorum = status.value
   if (!hasFacts(now, 'members', 'coordination')) return explainUnread(now, 'members', 'coordination')
   const view = now.coordination.value
-  if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
-    return {
-      blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
-      hint: 'finish or roll back the migration first',
-    }
+  const migration = refuseDuringMigration(now)
+  if (migration !== null) return migration
 
   const foreign = hasMetadataCopy ? findForeignEnsemble(now) : null
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
@@ -448,7 +447,10 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
 
   const notServing = quorum.members.filter(({ serves }) => serves !== true)
   const broken = sortForStart(now, notServing)
-  if (!quorum.hasQuorum) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
+  if (!quorum.hasQuorum) {
+    const lost = classifyLostQuorum(quorum)
+    return { target: { kind: quorum.kind, ...lost, because: describeExpiredControllers(now) ?? lost.because, broken } }
+  }
 
   // With ZooKeeper, the controller may still be registered but no longer act, although every server works.
   const stalledController = getZooKeeperView(now)?.stalled

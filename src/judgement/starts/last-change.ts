@@ -1,7 +1,7 @@
 // Advises undoing the last change after a failed start. The node has worked before that change, whereas an edit that
 // follows the error message leads to a state that no one has tried.
 import { compact, joinTruncated } from '../../collections.ts'
-import { DISK_ADVICE, type FailureCause } from '../../model/failure-causes.ts'
+import { DISK_ADVICE, EXPIRED_CERTIFICATE_PATTERN, type FailureCause } from '../../model/failure-causes.ts'
 import { isKnownAs, valueForDisplay } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -12,7 +12,6 @@ import { adviseEarlierVersion, isKraftOnZooKeeper } from './zookeeper-disk.ts'
 /** A failed TLS handshake alone does not count, because a certificate may have expired. */
 const REFUSED_LOGIN_PATTERN =
   /authentication failed|Sasl\w*Exception|SASL mechanism|AuthFailed|NoAuth|AUTHORIZATION_FAILED|AuthorizationException|valid certification path/i
-const EXPIRED_CERTIFICATE_PATTERN = /CertificateExpired|certificate_expired|validity check failed/
 
 export const isRefusedLogin = (error = ''): boolean => REFUSED_LOGIN_PATTERN.test(error)
 

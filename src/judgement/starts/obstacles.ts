@@ -13,6 +13,7 @@ import type { ClusterNode, NodeVolume, WaitingCode } from '../../model/node.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import { formatBytes } from '../../units.ts'
 import { listLogDirSizes, listVolumeSizes } from '../survey-views.ts'
+import { findSharedIdObstacle } from './shared-id.ts'
 import { findKraftObstacle } from './zookeeper-disk.ts'
 
 export interface StartObstacle {
@@ -136,6 +137,7 @@ const findMyidObstacle = (now: Survey, node: ClusterNode): StartObstacle | null 
 export const findStartObstacle = (now: Survey, node: ClusterNode): StartObstacle | null =>
   isKnownAs(node.state, 'stopped') || isKnownAs(node.state, 'pending')
     ? (findKraftObstacle(now, node) ??
+      findSharedIdObstacle(now, node) ??
       findMachineObstacle(node) ??
       findDiskObstacle(node) ??
       findSubfolderObstacle(node) ??

@@ -63,7 +63,7 @@ import type { Survey } from '../../model/survey.ts'
 import { projectQuorumLost } from '../../survey/projection-disasters.ts'
 import { minutes } from '../../units.ts'
 import type { Scenario } from '../shared/scenario.ts'
-import { leaderlessQuorumRule } from './leaderless.ts'
+import { expiredControllersRule, leaderlessQuorumRule } from './leaderless.ts'
 import { QUORUM_STEPS } from './steps.ts'
 
 /** Returns the cluster.id that ZooKeeper has, or else the one that the brokers report. */
@@ -392,6 +392,7 @@ export const zookeeperScenario: Scenario = {
     rules: [
       clusterIdChangedRule,
       metadataLostRule,
+      expiredControllersRule,
       leaderlessQuorumRule,
       quorumLostRule,
       stalledControllerRule,

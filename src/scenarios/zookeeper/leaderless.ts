@@ -1,7 +1,20 @@
-// The diagnosis rule for a quorum whose nodes all run, but elect no leader.
+// The diagnosis rules for a quorum whose nodes run, but elect no leader, or have one that no broker reaches.
 import { type DiagnosisRule, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
 import { DISTRUST_METADATA, KEEP_BROKERS_RUNNING, KEEP_QUORUM_DISKS } from '../../judgement/diagnosis/warnings.ts'
+import { describeExpiredControllers, RENEW_CERTIFICATES_ADVICE } from '../../judgement/quorum/expired.ts'
 import { findLeaderlessQuorum } from '../../judgement/quorum/leaderless.ts'
+
+export const expiredControllersRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: [KEEP_QUORUM_DISKS],
+  evaluate: ({ survey }) => {
+    const because = describeExpiredControllers(survey)
+    if (because === null) return RULE_NOT_APPLICABLE
+    const cure = `First ${RENEW_CERTIFICATES_ADVICE}. kdr then restarts the controllers`
+    return ruleMatches('zookeeper', `${because}. ${cure}`, 'logs of the brokers')
+  },
+}
 
 export const leaderlessQuorumRule: DiagnosisRule = {
   layer: 'quorum',

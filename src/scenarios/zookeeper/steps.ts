@@ -19,6 +19,7 @@ export const QUORUM_STEPS = [
   ]),
   step('prepare-repair', 'Prepare a safe start', RESTORE, (t) => [
     t.checkOperator,
+    t.stopExpiredNodes,
     t.holdBrokersForCopy,
     t.makeRoom,
     t.copyReplicas,

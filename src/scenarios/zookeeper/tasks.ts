@@ -29,6 +29,7 @@ import {
 import { QUORUM_DEAD_END_WATCH } from '../../steps/quorum/dead-ends.ts'
 import { compareLeaderEpochs, recordLeaderEpochs } from '../../steps/quorum/epochs.ts'
 import { captureQuorumEvidence } from '../../steps/quorum/evidence.ts'
+import { stopExpiredNodes } from '../../steps/quorum/expired-certificates.ts'
 import { identifyFailedQuorum } from '../../steps/quorum/failed-quorum.ts'
 import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { waitForQuorum } from '../../steps/quorum/repair-node.ts'
@@ -62,6 +63,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
 
     // Skip this if the KRaft quorum must be rebuilt, because the rebuild needs the controllers to stay stopped.
     checkOperator: ensureOperatorCreatesPods('operator', disks, () => !isCase(QUORUM_CASES.kraftMajorityEmpty)),
+    stopExpiredNodes: stopExpiredNodes(inputs, hasMetadata),
     holdBrokersForCopy: holdBrokersForCopy(disks, hasMetadata),
     makeRoom: fullDisks.makeRoom,
     copyReplicas: copyBeforeQuorumStart(disks, hasMetadata),

@@ -16,6 +16,7 @@ import {
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
+import { refuseDuringMigration } from '../../judgement/quorum/migration.ts'
 import { findUnreadWorkload, isWaitingFor } from '../../judgement/survey-views.ts'
 import { advise, adviseDoctor, adviseOnUnknown, kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
@@ -198,11 +199,8 @@ export const findCoordinationProblem = (now: Survey): StepResolution<never> | nu
   if (!now.coordination.known)
     return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: adviseOnUnknown(now.coordination) }
   const { value: view } = now.coordination
-  if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
-    return {
-      blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
-      hint: 'finish or roll back the migration first',
-    }
+  const migration = refuseDuringMigration(now)
+  if (migration !== null) return migration
   // With KRaft, a broker may still relay the quorum's answer.
   const noRoute = view.kind === 'zookeeper' ? checkQuorumRoute(now) : null
   if (noRoute !== null) return { unknown: noRoute.detail, isFinal: true }

@@ -3,6 +3,7 @@
 
 import { type Decision, decide, type Step, type StepResolution, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { listExpiredControllers } from '../../judgement/quorum/expired.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
 import { listEnclosedEmptyNodes, sortByPodOrder } from '../../judgement/quorum/pod-order.ts'
@@ -45,6 +46,8 @@ export interface FailedQuorum {
    * snapshot.
    */
   readonly foreign: boolean
+  /** The controllers that run with an expired certificate. */
+  readonly expired: readonly string[]
   /** Every broker that should exist. */
   readonly brokers: readonly number[]
 }
@@ -113,6 +116,7 @@ export const resolveFailedQuorum = (
       clusterId:
         foreign ?? (failureCase === 'kraft-lost' ? findBrokersClusterId(now) : valueOrSafeChoice(now.clusterId, null)),
       foreign: foreign !== undefined,
+      expired: listExpiredControllers(now),
       brokers: now.brokers.value.map(({ id }) => id),
     },
   }
@@ -175,6 +179,7 @@ export const resolveFromQuorumSurvey = <T>(
 /** Adds the fields that the journals of older releases lack. */
 const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
   foreign: false,
+  expired: [],
   ...old,
   broken: (Array.isArray(broken) ? broken : []).map((node: object) => ({ combined: false, ...node })),
 })

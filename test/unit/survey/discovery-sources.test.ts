@@ -337,7 +337,7 @@ describe('the ZooKeeper quorum', () => {
     registrations: asKnown([]),
     clusterId: asKnown('c'),
     controller: asKnown(1),
-    migrating: asKnown(false),
+    migration: asKnown('none'),
     topics: asKnown([]),
   })
   const stopped = (...names: readonly string[]): Known<readonly ClusterNode[]> =>

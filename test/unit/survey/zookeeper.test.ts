@@ -227,7 +227,7 @@ describe('the ZooKeeper servers that kdr discovers', () => {
     const nothing = unknown('not read', 'ZooKeeper')
     const read = (texts: readonly string[]) => ({
       fourLetterReplies: asKnown({ srvr: words(texts), mntr: words([]) }),
-      ...{ registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing },
+      ...{ registrations: nothing, clusterId: nothing, controller: nothing, migration: nothing, topics: nothing },
     })
     expect(buildZooKeeperView(read([out, out, 'Mode: leader']), SERVERS, asKnown(zookeepers)).quorum.known).toBe(false)
     expect(buildZooKeeperView(read([out, out, out]), SERVERS, asKnown(zookeepers)).quorum).toMatchObject({

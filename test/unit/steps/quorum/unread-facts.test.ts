@@ -33,6 +33,7 @@ const QUORUM: FailedQuorum = {
   broken: [],
   clusterId: null,
   foreign: false,
+  expired: [],
   brokers: [],
 }
 const inputs = { failedQuorum: decided(QUORUM), disks }

@@ -1,0 +1,35 @@
+// Finds what the error of an exit is about: a port, a file or a setting. The innermost exception, which kdr quotes, often
+// has only the words of the system, such as "Address already in use". The exceptions around it name the thing.
+import { unique } from '../collections.ts'
+import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
+import { HEADER_PATTERN } from './stalls.ts'
+
+const MAX_SUBJECTS = 3
+const MAX_TRACE_LINES = 500
+
+const PORT_PATTERN = /\bport\b[^\d/]{0,25}(\d{2,5})\b|\bbind\w* .{0,80}?:(\d{2,5})\b/gi
+const FILE_PATTERN = /(?<=^|[\s'"=([])(?:\/[\w@+.-]+)+(?<!\.)/g
+/** Java writes an address as `/10.0.0.1`. */
+const ADDRESS_PATTERN = /^\/[\d.]+$/
+/** A key has small letters only, unlike a class. Without a word such as "property", it could be the name of a host. */
+const SETTING_PATTERN =
+  /\b(?:config(?:uration)?|propert(?:y|ies)|setting|option|key|for)\b:? ["'`]?((?:[a-z][a-z\d_-]*\.)+[a-z][a-z\d_-]*)(?![\w$:]|\.\w)/g
+
+const listSubjectsOfLine = (line: string): readonly string[] => [
+  ...[...line.matchAll(PORT_PATTERN)].map(([, named, bound]) => `port ${named ?? bound}`),
+  ...(line.match(FILE_PATTERN) ?? []).filter((path) => !ADDRESS_PATTERN.test(path)),
+  ...[...line.matchAll(SETTING_PATTERN)].flatMap(([, key]) => key ?? []),
+]
+
+/** Lists the subjects of the error that has the line at `index`, from its log entry to the end of its stack trace. */
+export const listErrorSubjects = (lines: readonly string[], index: number): readonly string[] => {
+  const above = lines.slice(Math.max(0, index - MAX_TRACE_LINES), index + 1)
+  const below = lines.slice(index + 1, index + MAX_TRACE_LINES)
+  const isEntry = (line: string) => HEADER_PATTERN.test(line)
+  const [start, end] = [above.findLastIndex(isEntry), below.findIndex(isEntry)]
+  // The JVM and start scripts write without a log entry, so the entry above their lines may be an unrelated one.
+  const isOwnEntry = /\b(?:ERROR|FATAL)\b/.test(HEADER_PATTERN.exec(above[start] ?? '')?.[0] ?? '')
+  const error = [...above.slice(isOwnEntry ? start : start + 1), ...below.slice(0, end < 0 ? undefined : end)]
+  const messages = error.filter((line) => !isStackFrame(line) && /Exception|Error|ERROR|FATAL/.test(line))
+  return unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
+}

@@ -1,0 +1,164 @@
+"""The clients of the outage sweep. They are librdkafka's, so they share no code with kdr.
+
+The only argument is a request in JSON. The answer is printed as JSON: see clients.ts.
+"""
+import json
+import os
+import sys
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+from confluent_kafka import Consumer, ElectionType, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+
+REQUEST = json.loads(sys.argv[1])
+TIMEOUT = REQUEST["timeoutSeconds"]
+CONNECTION = {**REQUEST["connection"], "log_level": 0, "reconnect.backoff.max.ms": 500}
+PARTITIONS = range(3)
+# Names that differ by one in their last letter belong to different partitions of an internal topic.
+SUFFIXES = "abc"
+acknowledged = []
+readable = set()
+# Closing a client may wait for a broker that does not answer, so all of them live until the process ends.
+clients = []
+
+
+def open_client(kind, settings):
+    clients.append(client := kind({**CONNECTION, **settings}))
+    return client
+
+
+def send(producer, topic, partition, on_delivery=None):
+    """A record has no key, about 500 bytes, and the time of an event that happened 5 s ago."""
+    producer.produce(topic, f"<{topic}-{partition} {uuid.uuid4().int % 10**15}>", partition=partition,
+                     headers={"padding": "x" * 450}, timestamp=int(time.time() * 1000) - 5000, on_delivery=on_delivery)
+
+
+def write():
+    errors = []
+    producer = open_client(Producer, {"enable.idempotence": True, "message.timeout.ms": TIMEOUT * 1000})
+    note = lambda error, record: errors.append(error) if error else acknowledged.append(record.value().decode())
+    for partition in [*PARTITIONS] * 5:
+        send(producer, "orders", partition, note)
+    if producer.flush(TIMEOUT + 1) or errors:
+        raise KafkaException(errors[0] if errors else "no acknowledgement")
+
+
+def read_to_end(consumer):
+    ends, deadline = {}, time.time() + TIMEOUT
+    while len(ends) < len(PARTITIONS):
+        if time.time() > deadline:
+            raise TimeoutError(f"{len(consumer.assignment())} partitions assigned, {len(ends)} read to their end")
+        record = consumer.poll(0.2)
+        if record is None:
+            continue
+        if not record.error():
+            readable.add(record.value().decode())
+        elif record.error().code() == KafkaError._PARTITION_EOF:
+            ends[record.partition()] = record.offset()
+        else:
+            raise KafkaException(record.error())
+    return ends
+
+
+def open_consumer(group, settings):
+    return open_client(Consumer, {"group.id": group, "enable.auto.commit": False, "enable.partition.eof": True,
+                                  "check.crcs": True, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 100,
+                                  **settings})
+
+
+def read_all():
+    consumer = open_consumer("unused", {})
+    consumer.assign([TopicPartition("orders", partition, -2) for partition in PARTITIONS])
+    read_to_end(consumer)
+
+
+def read_in_group(suffix):
+    # A static member takes the place of its predecessor at once.
+    consumer = open_consumer(f"billing-{suffix}", {"session.timeout.ms": 10000, "group.instance.id": "only"})
+    consumer.subscribe(["orders"])
+    offsets = [TopicPartition("orders", *end) for end in read_to_end(consumer).items()]
+    try:
+        for committed in consumer.commit(offsets=offsets, asynchronous=False):
+            if committed.error:
+                raise KafkaException(committed.error)
+    except KafkaException as error:
+        raise RuntimeError(f"commit: {describe(error)}") from error
+    consumer.close()
+
+
+def transact(suffix):
+    producer = open_client(Producer, {"transactional.id": f"payer-{suffix}", "transaction.timeout.ms": 30000})
+    producer.init_transactions(TIMEOUT)
+    producer.list_topics("payments", TIMEOUT)
+    producer.begin_transaction()
+    send(producer, "payments", SUFFIXES.index(suffix))
+    producer.commit_transaction(TIMEOUT)
+
+
+def create_topic(name, partitions=-1):
+    admin.create_topics([NewTopic(name, partitions, -1)], request_timeout=TIMEOUT, operation_timeout=TIMEOUT)[name].result()
+
+
+def wait_for_replicas():
+    """Waits for every ISR, and then elects the preferred leaders, as Kafka does after 5 min."""
+    deadline = time.time() + TIMEOUT
+    while True:
+        topics = admin.list_topics(timeout=TIMEOUT).topics
+        partitions = [(name, each) for name, topic in topics.items() for each in topic.partitions.values()]
+        behind = [f"{name}-{each.id}" for name, each in partitions if each.leader < 0 or len(each.isrs) < len(each.replicas)]
+        if not behind:
+            break
+        if time.time() > deadline:
+            raise TimeoutError(f"{len(behind)} partitions lack replicas, such as {behind[0]}")
+        time.sleep(0.5)
+    moved = [TopicPartition(name, each.id) for name, each in partitions if each.leader != each.replicas[0]]
+    if moved:
+        admin.elect_leaders(ElectionType.PREFERRED, moved).exception(TIMEOUT)
+        time.sleep(1)
+
+
+def configure(kind, name, key, value):
+    operation = AlterConfigOpType.DELETE if value is None else AlterConfigOpType.SET
+    resource = ConfigResource(kind, name, incremental_configs=[ConfigEntry(key, value, incremental_operation=operation)])
+    admin.incremental_alter_configs([resource], request_timeout=TIMEOUT)[resource].result()
+
+
+def describe(error):
+    cause = error.args[0] if error.args else error
+    return f"{cause.name()} ({cause.str()[:120]})" if isinstance(cause, KafkaError) else str(cause)
+
+
+def attempt(tasks):
+    """Runs the tasks at once, and lists the failures."""
+    pool, deadline = ThreadPoolExecutor(len(tasks)), time.time() + 2 * TIMEOUT
+    failures = []
+    for name, future in [(name, pool.submit(*task)) for name, task in tasks.items()]:
+        try:
+            future.result(max(0, deadline - time.time()))
+        except Exception as error:
+            failures.append(f"{name}: {describe(error) or 'no answer'}")
+    return failures
+
+
+admin = open_client(AdminClient, {})
+lagging = []
+if REQUEST["action"] == "configure":
+    failed = attempt({"configure": (configure, *REQUEST["setting"])})
+elif REQUEST["action"] == "create-topics":
+    failed = attempt({name: (create_topic, name, len(PARTITIONS)) for name in ("orders", "payments")})
+else:
+    waits = {"replicas": (wait_for_replicas,)}
+    lagging = attempt(waits) if REQUEST["waitsForReplicas"] else []
+    failed = attempt({
+        "write": (write,),
+        "read": (read_all,),
+        **{f"group {suffix}": (read_in_group, suffix) for suffix in SUFFIXES},
+        **{f"transaction {suffix}": (transact, suffix) for suffix in SUFFIXES},
+        "create topic": (create_topic, f"new-{uuid.uuid4().hex[:8]}"),
+    })
+    # A second read has the records of this round too.
+    failed = failed or attempt({"read": (read_all,)})
+print(json.dumps({"failed": failed, "lagging": lagging, "acknowledged": acknowledged, "readable": [*readable]}), flush=True)
+os._exit(0)

@@ -1,0 +1,36 @@
+// Runs the real clients of clients.py against a cluster of the sweep.
+import { execFile } from 'node:child_process'
+import path from 'node:path'
+import { promisify } from 'node:util'
+import { installFromPyPi } from '../lab/install.ts'
+
+/** librdkafka's properties. */
+export type ClientConnection = Readonly<Record<string, string>>
+
+export type ClientRequest = { readonly timeoutSeconds?: number } & (
+  | { readonly action: 'create-topics' }
+  | { readonly action: 'work'; readonly waitsForReplicas: boolean }
+  | {
+      readonly action: 'configure'
+      /** The value null removes the setting. */
+      readonly setting: readonly [kind: 'topic' | 'broker', name: string, key: string, value: string | null]
+    }
+)
+
+export interface ClientAnswer {
+  /** Each client that has failed, with its error. */
+  readonly failed: readonly string[]
+  /** Empty if every replica is in sync. */
+  readonly lagging: readonly string[]
+  readonly acknowledged: readonly string[]
+  readonly readable: readonly string[]
+}
+
+export const runClients = async (connection: ClientConnection, request: ClientRequest): Promise<ClientAnswer> => {
+  const env = { ...process.env, PYTHONPATH: installFromPyPi('confluent-kafka/2.12.2', 'confluent-kafka==2.12.2') }
+  const args = [
+    path.join(import.meta.dirname, 'clients.py'),
+    JSON.stringify({ timeoutSeconds: 12, connection, ...request }),
+  ]
+  return JSON.parse((await promisify(execFile)('python3', args, { env })).stdout)
+}

@@ -38,7 +38,7 @@ export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
 
 const MIRROR_STATE_REASON = 'state of MirrorMaker, which would start with an old configuration and wrong offsets'
 
-const TOOL_TOPIC_REASON = "metrics or probes, which the cluster's own tools write again"
+const TOOL_TOPIC_REASON = "metrics, probes or state that the cluster's own tools write again"
 
 /** Returns a function that says why a topic is left out, or null if the backup keeps it. */
 const createExclusionCheck = (globs: readonly string[]): ((name: string) => string | null) => {

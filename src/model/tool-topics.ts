@@ -26,7 +26,16 @@ const DEFAULT_TOOL_TOPICS: ReadonlySet<string> = new Set([
   '_confluent_balancer_api_state',
   '_confluent_balancer_broker_samples',
   '_confluent_balancer_partition_samples',
-  // The canaries of Amazon MSK and Strimzi
+  '_confluent-monitoring',
+  '__confluent.support.metrics',
+  // What Confluent Server writes at its start. Its role bindings and its audit log are a team's data, and are not here.
+  '_confluent-command',
+  '_confluent-license',
+  '_confluent-link-metadata',
+  '__internal_confluent_only_broker_info',
+  // The canaries of Amazon MSK, Strimzi, KMinion and Xinfra Monitor
+  'kminion-end-to-end',
+  'xinfra-monitor-topic',
   '__amazon_msk_canary',
   '__amazon_msk_canary_state',
   '__strimzi_canary',

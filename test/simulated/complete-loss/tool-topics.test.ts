@@ -29,10 +29,15 @@ const createWithRecords = async (simulation: Simulation, name: string, count: nu
   await produceSampleRecords(simulation, name, 0, 1000 * count, count, 1)
 }
 
-/** The backup has five records of `topic`. The cluster is lost and deployed again, and `topic` has one new record. */
+/**
+ * The backup has five records of `topic`, and a group that reads it. The cluster is lost and deployed again, and `topic`
+ * has one new record.
+ */
 const openRedeployed = async (topic: string, files: Record<string, string>) => {
   const simulation = await openSourceCluster({ mode: 'kraft', faults: { files } })
   await createWithRecords(simulation, topic, 5)
+  const offset = { topic, partition: 0, offset: 4n, leaderEpoch: -1, metadata: '' }
+  await simulation.write.restore.commitOffsets('tool', [offset], NO_ABORT)
   const store = createMemoryStore()
   const name = await backUpSimulation(simulation, store)
   const [before, backedUp] = [await dumpAllPartitions(simulation), await dumpPartition(simulation, topic, 0)]
@@ -47,6 +52,7 @@ const openRedeployed = async (topic: string, files: Record<string, string>) => {
 
 describe.each([
   ['strimzi.cruisecontrol.metrics', {}],
+  ['_confluent-command', {}],
   ['load', REPORTER],
 ])('a redeployed cluster in which only %s has records', (topic, files) => {
   it.each(['rebuild', 'restore'])('gets its records back by a %s, which leaves that topic as it is', async (way) => {

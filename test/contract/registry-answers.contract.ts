@@ -63,6 +63,21 @@ export const describeRegistryAnswers = (name: string, setUp: () => Promise<Regis
       expect(await registry.register(url, canary, toText('canary'), signal)).toBeLessThan(900_000)
     })
 
+    it('enters the mode IMPORT despite soft-deleted versions, and removes them', async () => {
+      const emptied = `:.${own}e:`
+      const version = { ...toVersion('d', 900_004), subject: `${emptied}d`, deleted: false }
+      const listOwn = async () =>
+        (await registry.list(url, { deleted: true }, signal))?.filter(({ subject }) => subject === version.subject)
+      await registry.setMode(url, emptied, 'IMPORT', signal)
+      await registry.importVersion(url, version, signal)
+      await registry.setMode(url, emptied, 'READWRITE', signal)
+      await registry.deleteVersion(url, version.subject, 1, signal)
+      expect(await listOwn()).toHaveLength(1)
+      await registry.setMode(url, emptied, 'IMPORT', signal)
+      expect(await listOwn()).toEqual([])
+      await registry.setMode(url, emptied, 'READWRITE', signal)
+    })
+
     it("keeps every field of a subject's config, and adds the default compatibility level", async () => {
       await registry.setConfig(url, own, { normalize: true }, signal)
       expect(await registry.config(url, own, signal)).toEqual({ normalize: true, compatibilityLevel: 'BACKWARD' })

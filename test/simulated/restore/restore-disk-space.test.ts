@@ -3,11 +3,14 @@ import { expect, it } from 'vitest'
 import { isInSecondLogDir } from '../../../src/adapters/simulated/state.ts'
 import { openBackupChain } from '../../../src/backup/read/chain.ts'
 import { sumBy } from '../../../src/collections.ts'
+import { createDrillApprover } from '../../../src/engine/approval.ts'
 import { executeRun } from '../../../src/engine/runner.ts'
 import { encodeBatches } from '../../../src/model/batches/records.ts'
 import { patchForProduce } from '../../../src/model/batches/rewrite.ts'
 import { known, unknown } from '../../../src/model/known.ts'
 import { buildRestoreRunbook } from '../../../src/scenarios/restore/runbook.ts'
+import { loadRunbook } from '../../../src/scenarios/shared/scenario.ts'
+import { topicScenario } from '../../../src/scenarios/topic/index.ts'
 import { readClusterId } from '../../../src/steps/shards/coordinator.ts'
 import { runRestoreWorker } from '../../../src/steps/shards/worker.ts'
 import { createSurveyTaker } from '../../../src/survey/observe.ts'
@@ -15,8 +18,9 @@ import { hours, KIB, minutes, seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
+import { toStoreSources } from '../data-recovery-setup.ts'
 import { getDisasters } from '../disasters.ts'
-import { openSimulation } from '../harness.ts'
+import { composeRun, openSimulation } from '../harness.ts'
 import { backUpSimulation, composeRestore, dumpPartition } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
 
@@ -143,20 +147,30 @@ it.each([
   },
 )
 
-it('waits for the space of a topic that it has deleted', async () => {
+it.each(['restore', 'recovery'])('waits for the space of a topic that a %s has deleted', async (way) => {
   const { simulation, store, name } = await backUp()
+  const toTime = simulation.clock.now()
+  await simulation.clock.sleep(seconds(1))
   await simulation.write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: null }], NO_ABORT)
   const disks = useDisks(simulation, 1.5 * REPLICA_BYTES, false)
   const { clock, write } = simulation
+  const sizes = new Map(RECORDS.map((count, at) => [`orders-${at}`, count * RECORD_BYTES]))
+  Object.assign(simulation.ports.backup, { sizes: async () => sizes })
   const { deleteTopics } = write.restore
   write.restore.deleteTopics = (topics, signal) => {
     const goneAt = clock.monotonic() + minutes(1)
     if (topics.includes('orders')) disks.other = () => (clock.monotonic() < goneAt ? REPLICA_BYTES : 0)
     return deleteTopics(topics, signal)
   }
-  const { deps, events } = composeRestore(simulation, store, { name, topics: ['orders'], existing: 'recreate' })
-  expect((await executeRun(deps)).exit).toBe('ok')
-  expect(events).toContainEqual(
+  const restore = composeRestore(simulation, store, { name, topics: ['orders'], existing: 'recreate' })
+  const recovery = composeRun(simulation, { scenario: await loadRunbook(topicScenario, toStoreSources(store)) })
+  const options = { ...recovery.deps.options, data: { store: 'memory', name: 'orders', backup: null, toTime } }
+  const approver = createDrillApprover(true)
+  const { exit, why } = await (way === 'restore'
+    ? executeRun(restore.deps)
+    : executeRun({ ...recovery.deps, options, approver }))
+  expect(exit, why).toBe('ok')
+  expect([...restore.events, ...recovery.events]).toContainEqual(
     expect.objectContaining({ detail: expect.stringContaining('space of the deleted topics') }),
   )
   expect(disks.minFree).toBeGreaterThan(0.2)

@@ -194,13 +194,17 @@ export const findIncidentEnd = ({ runs, healthyAt }: IncidentSources, repair: In
 }
 
 /**
- * Selects the runs whose loss a repair of servers includes. If a rebuild has deployed a new cluster and waits for its
- * resume, that rebuild reports the loss of the old cluster, and the repair only that of the new one.
+ * Selects the runs whose loss a repair of servers includes. A rebuild that has deployed a new cluster reports the loss
+ * of the old one: it waits for its resume, or has ended with every record of its backup. The repair then reports only
+ * the loss of the new cluster.
  */
-export const omitWaitingRebuild = (runs: readonly IncidentRun[]): readonly IncidentRun[] => {
+export const omitRebuiltCluster = (runs: readonly IncidentRun[]): readonly IncidentRun[] => {
   const at = runs.findLastIndex(({ run, lines }) => {
     const state = isRunOfScenario(run, 'complete-loss') ? replayJournal(lines) : null
-    return state?.passed.has('apply-deployment') && (state.finished === null || !isRunFinal(state.finished))
+    if (!state?.passed.has('apply-deployment')) return false
+    const { finished } = state
+    if (finished === null || !isRunFinal(finished)) return true
+    return finished.outcome === 'recovered' && !finished.verdict?.shortfalls.some(({ records }) => records)
   })
   const later = runs.slice(at + 1)
   return later.some(({ run }) => isRunOfScenario(run, ABANDON_RUNBOOK_ID) || isRunOfScenario(run, 'complete-loss'))

@@ -31,7 +31,7 @@ import { askAgain, noteOnce } from './ask-again.ts'
 import { explainChangedTarget } from './changed-target.ts'
 import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
-import { findIncidentRuns, type IncidentRun, omitWaitingRebuild } from './incident.ts'
+import { findIncidentRuns, type IncidentRun, omitRebuiltCluster } from './incident.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
 import {
@@ -349,7 +349,7 @@ const runLocked = async (
     lock,
     past,
     parts,
-    isRepair ? omitWaitingRebuild(earlier ?? []) : earlier,
+    isRepair ? omitRebuiltCluster(earlier ?? []) : earlier,
   )
   // A drill has reached the cluster before it broke it.
   if (deps.faultAt !== undefined) context.answers.assumeContact()

@@ -15,6 +15,7 @@ import type { Survey } from '../../model/survey.ts'
 import {
   type ApplicationProblems,
   checkApplicationHealth,
+  findSwitchedOffAt,
   listExpectedApplications,
   requireApplicationsBack,
   sendTestEvent,
@@ -338,7 +339,9 @@ const wireRestore = (
     startSchemaRegistry: registry.start,
     startConnect: startApplications('connect', applications, health),
     startApplications: [startApplications('application', applications, health), startOtherServices()],
-    sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems),
+    sendTestEvent: sendTestEvent(rebuild?.event ?? null, problems, (url, now) =>
+      findSwitchedOffAt(url, applications, health, now),
+    ),
 
     verifyCluster: [
       sendCanaryRecords(criteria),

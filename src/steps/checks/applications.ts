@@ -5,6 +5,7 @@ import { inspect, perform, type Step } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { Message } from '../../model/advice.ts'
+import { urlToHostPort } from '../../model/connection.ts'
 import { explainUnread, hasFacts, type SurveyWith, type UnreadFact } from '../../model/facts.ts'
 import { isMissedAnswer } from '../../model/missed-answers.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -23,7 +24,7 @@ import {
   findApplicationProblem,
   surveyApplications,
 } from '../rebuild/applications.ts'
-import { adviseOnSwitchedOff } from '../rebuild/switched-off.ts'
+import { adviseOnSwitchedOff, isRegistrySwitchedOff, STOPPED_REGISTRY_ADVICE } from '../rebuild/switched-off.ts'
 
 /** The problems found so far, by the name of the application, or under `TEST_EVENT_KEY` for the test event. */
 export type ApplicationProblems = Map<string, Message>
@@ -162,9 +163,10 @@ export const requireApplicationsBack = (found: ApplicationsDecision, problems: A
       const text = Array.from(problems, ([name, problem]) =>
         compact([name, problem, found.startErrors.get(name)]).join(': '),
       ).join('; ')
+      const advice = isRegistrySwitchedOff(now.applications.value) ? `; ${STOPPED_REGISTRY_ADVICE}` : ''
       return {
         blocked: `INCOMPLETE: the cluster has its data again, but these applications are not back: ${text}${others}`,
-        hint: 'repair the named problems, then resume this run: it checks again',
+        hint: `repair the named problems, then resume this run: it checks again${advice}`,
       }
     },
     isRoutine: ({ names, others }) => names.length > 0 && others === undefined,
@@ -255,7 +257,23 @@ const sendAndFindEvent = async (
   return unread === null ? `${accepted} does not have it` : `${accepted} could not be read completely: ${unread}`
 }
 
-export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problems: ApplicationProblems): Step =>
+/** Returns the application that a person has stopped, if one of its health URLs is on the same server as `url`. */
+export const findSwitchedOffAt = (
+  url: string,
+  found: ApplicationsDecision,
+  healthUrls: ApplicationHealthUrls,
+  now: Survey,
+): string | undefined =>
+  (hasFacts(now, 'applications') ? listSwitchedOff(found.value(), now) : []).find(({ name }) =>
+    healthUrls.get(name)?.some((each) => urlToHostPort(each) === urlToHostPort(url)),
+  )?.name
+
+/** Builds the step. `findStopped` returns the application behind a URL, if it is meant to stay stopped. */
+export const sendTestEvent = (
+  event: Omit<TestEventTarget, 'id'> | null,
+  problems: ApplicationProblems,
+  findStopped?: (url: string, now: Survey) => string | undefined,
+): Step =>
   perform<TestEventTarget, string | null>({
     id: 'send-event',
     title: 'Send one test event and find it in its topic',
@@ -264,10 +282,13 @@ export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problem
     effect: 'probe',
     guards: [],
     budget: { expected: seconds(5) },
-    resolve: async (world) =>
-      event === null
-        ? { nothing: 'no test event is configured' }
-        : { target: { ...event, id: `kdr-${world.clock.randomHex(8)}` } },
+    resolve: async (world) => {
+      if (event === null) return { nothing: 'no test event is configured' }
+      const stopped = findStopped?.(event.url, await surveyApplications(world))
+      return stopped === undefined
+        ? { target: { ...event, id: `kdr-${world.clock.randomHex(8)}` } }
+        : { nothing: `the test event is for ${stopped}, which stays stopped` }
+    },
     preview: ({ url, topic, id }) => ({
       sentence: `send an event with the id ${id} to ${url}, and look for it in ${topic}`,
       changes: ['one more event in the topic'],

@@ -35,7 +35,7 @@ import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
 import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
 import { listMemoryRisks, type RegistryMemory } from '../registry/save-memory.ts'
-import { omitSwitchedOffInstances } from './switched-off.ts'
+import { isRegistrySwitchedOff, omitSwitchedOffInstances, STOPPED_REGISTRY_ADVICE } from './switched-off.ts'
 
 interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
   /** The number of instances to start again, or null if it is not known. */
@@ -550,6 +550,8 @@ export const startApplications = (
   /** Scales the application up and waits until it is back. Throws if it is not back in time. */
   const startOne = async (world: WriteWorld, { name, replicas }: ScaledApplications[number], signal: AbortSignal) => {
     await scaleUp(world, { name, replicas }, signal)
+    const listed = valueForDisplay((await world.survey([])).applications, [])
+    const advice = isRegistrySwitchedOff(listed) ? `; ${STOPPED_REGISTRY_ADVICE}` : ''
     const problem = await poll(
       world.clock,
       () =>
@@ -564,7 +566,7 @@ export const startApplications = (
         every: READY_POLL_INTERVAL_MS,
         timeout: READY_TIMEOUT_MS,
         signal,
-        onWait: (text) => world.reportProgress({ detail: advise`${name}: ${text}` }),
+        onWait: (text) => world.reportProgress({ detail: advise`${name}: ${text}${advice}` }),
       },
     )
     if (problem !== null)

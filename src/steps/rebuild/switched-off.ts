@@ -3,7 +3,7 @@
 
 import { isKnownAs, isKnownFalse, mapKnown, valueOrSafeChoice } from '../../model/known.ts'
 import { CLEAN_EXIT_CODES, type ClusterNode } from '../../model/node.ts'
-import type { KafkaApplication } from '../../model/rebuild.ts'
+import { isSwitchedOff, type KafkaApplication } from '../../model/rebuild.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { FollowUp } from '../../model/verdict.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
@@ -42,6 +42,14 @@ export const omitSwitchedOffInstances = (now: Survey): Survey => {
     ),
   }
 }
+
+/** Whether a person has stopped the whole Schema Registry. An application that needs it cannot become ready then. */
+export const isRegistrySwitchedOff = (applications: readonly KafkaApplication[]): boolean => {
+  const registries = applications.filter(({ role }) => role === 'schema-registry')
+  return registries.length > 0 && registries.every(isSwitchedOff)
+}
+
+export const STOPPED_REGISTRY_ADVICE = 'the Schema Registry is stopped: start it if an application needs it'
 
 /** Returns a follow-up for each of these stopped applications. `reportRegistryState` covers the Schema Registry. */
 export const adviseOnSwitchedOff = (

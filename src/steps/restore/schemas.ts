@@ -53,8 +53,9 @@ export const loadBackupSchemas =
   }
 
 /**
- * Returns the steps that add the missing schemas of the backup, and those that kdr has saved from `memory`. They must come after the verification of the loaded topics, because
- * they may append to the registry's topic, whose end offset would then differ from the plan.
+ * Returns the steps that add the missing schemas of the backup, and those that kdr has saved from `memory`. They
+ * must come after the verification of the loaded topics, because they may append to the registry's topic, whose end
+ * offset would then differ from the plan.
  */
 export const restoreSchemas = (
   restore: RestoreContext,

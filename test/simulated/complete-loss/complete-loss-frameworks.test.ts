@@ -233,6 +233,14 @@ describe('a rebuild with Kafka Connect workers that kdr does not control', () =>
     expect(exit, why).toBe('ok')
   })
 
+  it('leaves a worker stopped that the operator has stopped, and names it in the ending', async () => {
+    const loss = await openLoss({ applications: [{ name: 'worker', topic: 'bills', replicas: 0 }] })
+    const { exit, why, verdict } = await loss.run({ amend: asConnectWorkers })
+    expect(exit, why).toBe('ok')
+    expect(verdict.followUps?.map(({ text }) => text)).toContainEqual(expect.stringMatching(/^start worker if you/))
+    expect(loss.simulation.world.effects.filter(({ what }) => what === 'release')).toEqual([])
+  })
+
   it('asks for confirmation that the workers are stopped if there are two Connect offsets topics, even if the platform shows two workers', async () => {
     const loss = await openLoss({
       topics: [...topics, { name: 'connect-offsets', partitions: 1, configs: COMPACTED }],

@@ -12,8 +12,10 @@ import { readSchemaRecords, readSchemaVersions } from '../../../src/survey/read-
 import { seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { registryRunbook } from '../../helpers/runbooks.ts'
 import { type CompleteLossSetup, composeRebuild, openLostCluster } from '../complete-loss-setup.ts'
 import { getDisasters } from '../disasters.ts'
+import { composeRun } from '../harness.ts'
 import { REGISTRY_URLS } from '../registry-setup.ts'
 import { backUpSimulation, composeRestore, openSourceCluster } from '../restore-setup.ts'
 import type { Simulation } from '../simulation.ts'
@@ -203,6 +205,43 @@ describe('what the operator has stopped', () => {
     ])
     const started = loss.simulation.world.effects.flatMap(({ what, target }) => (what === 'release' ? [target] : []))
     expect(started).toEqual(['shop'])
+  })
+
+  const openWithStoppedRegistry = async (neverReady: boolean) => {
+    const loss = await openLostCluster({ registries: 1, applications: [{ name: 'shop', topic: 'orders' }] })
+    stopCleanly(loss.simulation, 0)
+    const [registry = {}, shop = {}] = loss.simulation.state.applications
+    Object.assign(registry, { replicas: 0 })
+    Object.assign(shop, { neverReady })
+    return loss
+  }
+
+  it('is started by the advised recovery, which does not report the loss of the rebuild again', async () => {
+    const loss = await openWithStoppedRegistry(false)
+    const rebuild = await executeRun(compose(loss).deps)
+    expect(rebuild.exit, rebuild.why).toBe('ok')
+    const result = await executeRun(composeRun(loss.simulation, { scenario: registryRunbook }).deps)
+    expect(result.verdict.incident).toMatchObject({ earlierRuns: [rebuild.run], over: true })
+    expect(result.exit, result.why).toBe('ok')
+  })
+
+  it('is named during the wait for an application that may need it, and in the advice', async () => {
+    const { deps, events } = compose(await openWithStoppedRegistry(true))
+    const { exit, hint } = await executeRun(deps)
+    expect(events).toContainEqual(
+      expect.objectContaining({ type: 'step.progress', detail: expect.stringMatching(/^shop: .*Schema Registry/) }),
+    )
+    expect([exit, hint]).toEqual(['stopped', expect.stringMatching(/Schema Registry is stopped/)])
+  })
+
+  it.each([
+    ['http://asleep/events', 'ok'],
+    ['http://elsewhere/events', 'stopped'],
+  ])('gets no test event: with %s, the rebuild ends as %s', async (url, exit) => {
+    const loss = await openLostCluster({ applications: [{ name: 'asleep', topic: 'x', replicas: 0 }] })
+    const applications = [{ name: 'asleep', health: ['http://asleep/health'] }]
+    const result = await executeRun(composeRebuild(loss, { applications, event: { url, topic: 'x' } }).deps)
+    expect(result.exit, result.why).toBe(exit)
   })
 
   it('does not keep kdr from verifying the other instances of the registry', async () => {

@@ -114,6 +114,14 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
 const hasBackups = ({ clusterId }: ResetNote, backups: readonly BackupManifest[]): boolean =>
   backups.some(({ cluster_id }) => cluster_id === clusterId)
 
+/** Whether a loss has hit only topics that a later restore has left out, because a metrics reporter writes them. */
+const isLossOfMetrics = (loss: ResetNote, notes: readonly ResetNote[]): boolean => {
+  const { topics, suspected = [] } = loss.truncation ?? {}
+  const reporterTopics = listLaterRestores(loss, notes).flatMap(({ restore }) => restore?.reporterTopics ?? [])
+  const lost = [...(topics ?? []).map(({ name }) => name), ...suspected]
+  return lost.length > 0 && lost.every((topic) => reporterTopics.includes(topic))
+}
+
 /** Lists the holds that these notes call for. `truncated` has, by cluster id, what the backups themselves show. */
 const listHolds = (
   notes: readonly ResetNote[],
@@ -122,6 +130,7 @@ const listHolds = (
 ): readonly LossHold[] => {
   const holds = listNotedLosses(notes, backups).flatMap((loss): LossHold | LossHold[] => {
     if (loss.note.kind === 'restored') return hasBackups(loss.note, backups) ? holdUnrestoredTopics(loss, notes) : []
+    if (isLossOfMetrics(loss.note, notes)) return []
     const topics = loss.note.truncation?.topics.map(({ name, id }) => ({ topic: name, id })) ?? null
     const names = listLossBackups(loss, notes, backups)
     if (!isOpenReset(loss)) {

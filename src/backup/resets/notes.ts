@@ -102,6 +102,8 @@ const noteSchema = v.object({
       newer: v.optional(v.object({ backup: v.string(), at: v.number() })),
       /** Set if the search for that backup has failed. */
       unsearched: v.optional(v.literal(true)),
+      /** The topics that the brokers' metrics reporters were set to write. Their old records are no loss. */
+      reporterTopics: v.optional(v.array(v.string())),
     }),
   ),
   /** The topics that lack records of the backup although the restore has finished. */

@@ -385,7 +385,7 @@ export const compareTopics = async (context: ResetContext, loadedAt?: Instant) =
     all.map(async (one) => ({ ...one, closing: await findClosingReason(context, one, notes, pair) })),
   )
   const unclosed = truncations.filter(({ state, closing }) => state === 'open' && closing === null)
-  // A loss in a reporter's topic alone raises no alarm. Its note stays, and keeps its backup.
+  // A loss in a reporter's topic alone raises no alarm. Its note keeps its backup, unless a restore has followed.
   const { reporterTopics } = unclosed.length === 0 ? context : await withReporters()
   const open = unclosed.filter(
     ({ lacking }) => lacking.length === 0 || lacking.some(({ name }) => !isToolTopic(name, reporterTopics)),

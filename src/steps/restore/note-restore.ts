@@ -226,6 +226,8 @@ export const noteFinishedRestore = (
         (found) => ({ newer: found, unsearched: undefined }),
         unlessAborted(stepSignal, (error) => ({ newer: null, unsearched: errorMessage(error) })),
       )
+      const { reporterTopics } = restore.plan.value()
+      if (reporterTopics.length > 0) note.restore.reporterTopics = [...reporterTopics]
       if (newer !== null) note.restore.newer = newer
       if (unsearched !== undefined) note.restore.unsearched = true
       const write = async (store: BackupStore, signal: AbortSignal) => {

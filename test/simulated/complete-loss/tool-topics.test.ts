@@ -2,11 +2,13 @@
 import { describe, expect, it } from 'vitest'
 import { executeRun } from '../../../src/engine/runner.ts'
 import type { RebuildReader } from '../../../src/ports/platform.ts'
-import { seconds } from '../../../src/units.ts'
+import { days, seconds } from '../../../src/units.ts'
 import { createMemoryStore } from '../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
+import { useCommandLine } from '../command-line.ts'
 import { composeRebuild } from '../complete-loss-setup.ts'
 import { getDisasters } from '../disasters.ts'
+import { createTopics, produce, stageCluster, TOPICS, truncate } from '../lost-data-setup.ts'
 import {
   backUpSimulation,
   composeRestore,
@@ -88,4 +90,25 @@ it.each([
 ])('builds on no cluster with records in %s, which no reporter writes', async (topic, files) => {
   const result = await executeRun(composeRebuild(await openRedeployed(topic, files), { applications: [] }).deps)
   expect(result).toMatchObject({ outcome: 'refused', why: expect.stringContaining('not everything is lost') })
+})
+
+describe("after a restore that has left out a reporter's emptied topic", () => {
+  const openCommandLine = useCommandLine()
+
+  it('the prune keeps no chain for that topic', async () => {
+    const options = { begins: Date.now() - days(1) }
+    const { run, cluster, backUp, prune, isStored } = await stageCluster(openCommandLine(), options)
+    Object.assign(cluster.state.hooks.files, REPORTER)
+    await createTopics(cluster, ['load'])
+    await produce(cluster, ['load'], 'a', 'b', 'c')
+    const backup = await backUp()
+    truncate(cluster, [...TOPICS, 'load'], 0)
+    await produce(cluster, ['load'], 'new')
+    const grants = '--allow change,delete,lose-data --confirm prod --accept-loss all'
+    await run(0, `backup restore ${backup} all --existing recreate ${grants}`)
+    await backUp()
+    await run(0, 'diagnose --check')
+    const { text } = await prune()
+    expect(isStored(backup), text).toBe(false)
+  })
 })

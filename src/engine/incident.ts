@@ -204,7 +204,8 @@ export const omitRebuiltCluster = (runs: readonly IncidentRun[]): readonly Incid
     if (!state?.passed.has('apply-deployment')) return false
     const { finished } = state
     if (finished === null || !isRunFinal(finished)) return true
-    return finished.outcome === 'recovered' && !finished.verdict?.shortfalls.some(({ records }) => records)
+    const shortfalls = lines.findLast((line) => line.type === 'run.finished')?.verdict?.shortfalls
+    return finished.outcome === 'recovered' && shortfalls?.every(({ records }) => !records) === true
   })
   const later = runs.slice(at + 1)
   return later.some(({ run }) => isRunOfScenario(run, ABANDON_RUNBOOK_ID) || isRunOfScenario(run, 'complete-loss'))

@@ -295,8 +295,8 @@ export interface KafkaReader {
   /** Reads the release and the certificate of each registered broker, by its id. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>
   /**
-   * DescribeGroups from the coordinator. A group that does not exist is `Dead`. Never creates `__consumer_offsets`.
-   * Throws `no-coordinator`.
+   * DescribeGroups from the coordinator. A group that does not exist is `Dead`, also in a cluster that has no
+   * `__consumer_offsets` yet. Never creates that topic. Throws `no-coordinator`.
    */
   describeGroup(group: string, signal: AbortSignal): Promise<GroupDescription>
   /** Records from `offset` on, read_committed; empty at the end. With every codec (none, gzip, snappy, lz4, zstd). */

@@ -134,13 +134,12 @@ const testClusterReads = (get: () => ClusterSubject): void => {
     expect(Array.isArray(await get().ports.kafka.groups(newDeadline(get())))).toBe(true)
   })
 
-  it('describes an unknown group as dead if a coordinator exists, and never creates __consumer_offsets', async () => {
+  it('describes an unknown group as dead, and never creates __consumer_offsets', async () => {
     const exists = async () =>
       (await readMetadata(get())).partitions.topics.some((topic) => topic.name === '__consumer_offsets')
     const before = await exists()
     const described = get().ports.kafka.describeGroup('__kdr_nobody', newDeadline(get()))
-    if (before) expect(await described).toMatchObject({ state: 'Dead', members: [] })
-    else expect(await captureErrorCode(described)).toBe('no-coordinator')
+    expect(await described).toMatchObject({ state: 'Dead', members: [] })
     expect(await exists()).toBe(before)
   })
 

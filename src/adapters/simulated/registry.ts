@@ -177,6 +177,7 @@ export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, record:
  * `no-coordinator`.
  */
 export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescription => {
+  if (!cluster.topics.has(OFFSETS_TOPIC)) return { state: 'Dead', protocolType: '', members: [] }
   if (findGroupPartition(cluster, group) === null)
     throw new KdrError(`group ${group} has no coordinator`, { code: 'no-coordinator' })
   return group === DEFAULT_REGISTRY_TOPIC_AND_GROUP.group && listSimRegistries(cluster).length > 0

@@ -225,6 +225,16 @@ describe('what the operator has stopped', () => {
     expect(result.exit, result.why).toBe('ok')
   })
 
+  it('is started by that recovery although no group has made Kafka create __consumer_offsets', async () => {
+    const loss = await openWithStoppedRegistry(false)
+    await executeRun(compose(loss).deps)
+    const { simulation } = loss
+    await simulation.write.restore.deleteTopics(['__consumer_offsets'], NO_ABORT)
+    await simulation.clock.sleep(seconds(10))
+    const result = await executeRun(composeRun(simulation, { scenario: registryRunbook }).deps)
+    expect(result.exit, result.why).toBe('ok')
+  })
+
   it('is named during the wait for an application that may need it, and in the advice', async () => {
     const { deps, events } = compose(await openWithStoppedRegistry(true))
     const { exit, hint } = await executeRun(deps)

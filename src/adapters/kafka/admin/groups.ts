@@ -352,9 +352,13 @@ export const describeConsumerGroup = async (
   group: string,
   signal: AbortSignal,
 ): Promise<GroupDescription> => {
-  const [route] = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), [group], signal)
-  if (route === undefined || 'why' in route)
+  const view = await readCoordinatorView(cluster, signal)
+  const [route] = await findGroupRoutes(cluster, view, [group], signal)
+  if (route === undefined || 'why' in route) {
+    if (view.leaders === null && (await probeCoordinators(cluster, view, signal)) === 'none')
+      return { state: 'Dead', protocolType: '', members: [] }
     throw new KdrError(`group ${group} has no coordinator: ${route?.why ?? 'no answer'}`, { code: 'no-coordinator' })
+  }
   const { error, ...described } = await cluster.request(route.endpoint, 'read', DescribeGroups, group, signal)
   throwOnKafkaError(`DescribeGroups of ${group} at ${route.endpoint}`, error)
   return described

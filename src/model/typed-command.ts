@@ -21,7 +21,7 @@ const CHOICE_SWITCHES = [
 ]
 const CHOICES = [
   ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout'],
-  ...['--broker', '--gone', '--max-starts', '--schemas', '--snapshot', '--group', '--topics'],
+  ...['--broker', '--gone', '--max-starts', '--schemas', '--snapshot', '--group', '--topics', '--from-run'],
 ]
 const SWITCHES = [
   ...CHOICE_SWITCHES,
@@ -43,7 +43,7 @@ const FLAG_GROUPS = [
 ]
 
 /** Such a group too, except in a restore of a whole backup, which takes both a backup and a time. */
-const SOURCE_FLAGS = ['--backup', '--to-time', '--schemas', '--restore-purged']
+const SOURCE_FLAGS = ['--backup', '--to-time', '--schemas', '--restore-purged', '--from-run']
 
 /** Splits the words after `kdr` into the arguments, which begin with the command's name, and the flags. */
 export const splitCommand = (words: readonly string[]) => {

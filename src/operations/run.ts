@@ -54,6 +54,8 @@ export interface PreparedRun<Options> {
   readonly stores?: StoresOfRun
   /** Set if no survey is saved before the first step. */
   readonly skipsBaseline?: true
+  /** Set if a step reads the journal of an earlier run, which may be a colleague's. */
+  readonly readsEarlierRun?: boolean
   readonly assumesFailure?: boolean | undefined
   /** The run to continue instead of starting one, if the request has named none. */
   readonly continues?: string | undefined
@@ -111,7 +113,7 @@ export const recallRun = ({ onEvent }: RunScope, session: RunSession, { lines, s
 /** Checks kdr's permissions, and reads what earlier runs on this cluster mean for this one. */
 const checkAndLookBack = async <Options>(
   ports: OperationPorts,
-  { world, runbook }: PreparedRun<Options>,
+  { world, runbook, readsEarlierRun = false }: PreparedRun<Options>,
   need: PermissionScope,
   { readRuns, skipsPermissionCheck }: RunOperator,
 ) => {
@@ -124,8 +126,8 @@ const checkAndLookBack = async <Options>(
 
   // The loss of a recovery includes that of earlier runs for the same failure, which colleagues may have made.
   // A restore needs the store anyway, so it waits for the journals of earlier restores.
-  const isRestore = runbook.checkOtherRuns !== undefined
-  const runs = (runbook.joinsIncident || isRestore) && readRuns ? await readRuns(store, !isRestore) : store
+  const needsHistory = runbook.checkOtherRuns !== undefined || readsEarlierRun
+  const runs = (runbook.joinsIncident || needsHistory) && readRuns ? await readRuns(store, !needsHistory) : store
   return {
     incidentSources: { runs, healthyAt: await ports.readHealthyAt(target) },
     findWaitingRestore: (now: Survey) => findWaitingRestore(runs, now)?.run ?? null,
@@ -156,7 +158,7 @@ const rehearseOrExecute = async <Options>(scope: RunScope, run: PreparedRun<Opti
     ...session.connect(runbook),
   }
   if (scope.dryRun) {
-    const needsHistory = runbook.checkOtherRuns !== undefined && !assumesFailure
+    const needsHistory = (runbook.checkOtherRuns !== undefined || run.readsEarlierRun) && !assumesFailure
     const history = needsHistory ? { runs: await ports.openHistory(world), own: null } : undefined
     const { rehearse } = await import('../engine/rehearsal.ts')
     return rehearse({ ...reading, history, assumesFailure, observeWithOneRole: world.observeWithOneRole })

@@ -25,6 +25,10 @@ export interface PastOffset extends TopicPartition {
   readonly topicId: string | null
   /** This is set only for offsets from a backup. */
   readonly isShareGroup?: boolean
+  /** Set if a recovery of the topic has left out the record at the old offset. `offset` is then a later one. */
+  readonly lacksRecords?: boolean
+  /** Set if kdr has recovered the topic since, and cannot carry this offset over. It says why. */
+  readonly untranslated?: string
 }
 
 interface SnapshotName {
@@ -33,11 +37,12 @@ interface SnapshotName {
   readonly at: Instant
 }
 
-export interface OffsetSnapshot extends SnapshotName {
+export interface OffsetSnapshot extends Omit<SnapshotName, 'kind'> {
+  readonly kind: SnapshotName['kind'] | 'run'
   readonly offsets: readonly PastOffset[]
 }
 
-interface OffsetSearch {
+export interface OffsetSearch {
   readonly group: string
   readonly clusterId: string | null
   readonly toTime: Instant | null
@@ -45,6 +50,8 @@ interface OffsetSearch {
   readonly backup: string | null
   /** The offsets that the group has now. */
   readonly current: readonly PastOffset[]
+  /** Carries old offsets into the present topics, where kdr has recovered these since. */
+  readonly carry: (offsets: readonly PastOffset[]) => Promise<readonly PastOffset[]>
 }
 
 interface SnapshotContent {
@@ -61,7 +68,7 @@ const NO_CONTENT: SnapshotContent = { offsets: [], leftOut: [] }
  */
 const readOffsets = async (
   { store, keyring }: OpenedStore,
-  { group, clusterId, toTime }: OffsetSearch,
+  { group, clusterId, toTime, carry }: OffsetSearch,
   { kind, name }: SnapshotName,
   signal: AbortSignal,
 ): Promise<SnapshotContent> => {
@@ -70,7 +77,9 @@ const readOffsets = async (
     const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
     const offsets = survey.clusterId === clusterId ? survey.groups?.find((each) => each.group === group)?.offsets : []
     return {
-      offsets: (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null })),
+      offsets: await carry(
+        (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null })),
+      ),
       leftOut: [],
     }
   }
@@ -90,7 +99,8 @@ const readOffsets = async (
     topicId: ids.get(topic) ?? null,
     isShareGroup: found?.protocolType === SHARE_GROUP_PROTOCOL,
   }))
-  return { offsets, leftOut: [...listTopicsLeftOutOfBackup(archive.manifest), ...listExcludedTopics(archive.manifest)] }
+  const leftOut = [...listTopicsLeftOutOfBackup(archive.manifest), ...listExcludedTopics(archive.manifest)]
+  return { offsets: await carry(offsets), leftOut }
 }
 
 /**
@@ -100,7 +110,8 @@ const DENSE_SNAPSHOTS = 24
 const STEP_GROWTH = 1.25
 
 /**
- * Returns tests that compare past offsets with the group's present ones. Topics that were recreated since are ignored.
+ * Returns tests that compare past offsets with the group's present ones. Offsets in other topics of the same
+ * name are ignored.
  */
 const createComparison = (current: readonly PastOffset[]) => {
   const currentByPartition = new Map(current.map((present) => [formatPartition(present), present]))
@@ -120,7 +131,7 @@ const createComparison = (current: readonly PastOffset[]) => {
   }
 }
 
-type OffsetChoice =
+export type OffsetChoice =
   | { readonly snapshot: OffsetSnapshot; readonly because: string; readonly warnings: readonly string[] }
   | { readonly blocked: string; readonly hint: Message }
 
@@ -259,7 +270,7 @@ const readNamedSnapshot = async (
       }
     : {
         snapshot: { ...named, offsets },
-        because: 'you have named it',
+        because: 'the one that you have named',
         warnings: compact([describeLeftOutTopics(named.name, content)]),
       }
 }

@@ -15,7 +15,7 @@ import { listRestoreSources } from '../resets/noted-losses.ts'
 import { type ResetNote, readAllNotes } from '../resets/notes.ts'
 import type { RestoreArchive } from '../restore/options.ts'
 import { createBacklogFinder } from '../restore/share-backlog.ts'
-import { listStoredPartitions } from '../restore/stored-partitions.ts'
+import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { appendLaterTopics, listTopicGroups } from './append-records.ts'
 import { type CombineRequest, combineTopic } from './combined-archive.ts'
 import { buildCombinedArchive, buildCombinedMetadata, type CombinedPartition } from './combined-manifest.ts'
@@ -44,7 +44,7 @@ export const countLoadedRecords = ({ logs }: Pick<NotedLoad, 'logs'>): number =>
   sumBy(logs, ([, start, end]) => end - start)
 
 /** Lists the loads of a topic, newest first. A topic without an id cannot be told from others of its name. */
-const listNotedLoads = (
+export const listNotedLoads = (
   notes: readonly ResetNote[],
   backups: readonly BackupManifest[],
   topic: string,
@@ -226,6 +226,18 @@ const toLoadedTopic = async (
   )
 }
 
+/** The records of a load, at the offsets that they had in the former topic. Appended ones follow those. */
+interface LoadSources {
+  readonly partitions: readonly StoredPartition[]
+  readonly isCompacted: boolean
+}
+
+const toLoadSources = async (combined: RestoreArchive, topic: string, signal: AbortSignal): Promise<LoadSources> => {
+  const { topics, inheritedSettings } = await combined.metadata(signal)
+  const policy = { ...inheritedSettings, ...topics[0]?.configs }['cleanup.policy'] ?? ''
+  return { partitions: listStoredPartitions([combined], [topic]), isCompacted: policy.includes('compact') }
+}
+
 /** Combines the sources of a load again. Returns null if they no longer give its records. */
 const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, signal: AbortSignal) => {
   const recipes = load.recipe
@@ -239,7 +251,7 @@ const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, s
     const repeated = await combineTopic(opened, request, () => {}, signal)
       .then(async ({ archive, borrowing }) => {
         const stored = await toLoadedTopic(archive, topic, load, signal)
-        return stored && { ...stored, borrowing }
+        return stored && { ...stored, borrowing, sources: await toLoadSources(archive, topic, signal) }
       })
       .catch(onLostSource)
     if (repeated !== null) return repeated
@@ -247,12 +259,14 @@ const repeatLoad = async (opened: OpenedStore, topic: string, load: NotedLoad, s
   return null
 }
 
+type RepeatedLoad = StoredTopic & { readonly sources: LoadSources }
+
 /** A store that also opens the loads of one topic. */
 export interface StoreWithLoads extends OpenedStore {
   /** The newest load of each topic id, newest first. */
   readonly loads: readonly NotedLoad[]
   /** Returns null if the store no longer has all records of the load with this name. */
-  tryOpenLoad(name: string, signal: AbortSignal): Promise<StoredTopic | null>
+  tryOpenLoad(name: string, signal: AbortSignal): Promise<RepeatedLoad | null>
 }
 
 /** Reads the notes of the store, so that `openStoredTopic` also opens the loads of a topic. Throws the store's errors. */
@@ -265,11 +279,11 @@ export const withTopicLoads = async (
   const notes = await readAllNotes(opened.store, signal)
   const backups = notes.length === 0 ? [] : (await scanBackupStore(opened.store, signal)).backups
   const all = listNotedLoads(notes, backups, topic)
-  const repeated = new Map<string, StoredTopic | null>()
+  const repeated = new Map<string, RepeatedLoad | null>()
 
   const tryOpenLoad: StoreWithLoads['tryOpenLoad'] = async (name, opening) => {
     if (!repeated.has(name)) {
-      let stored: StoredTopic | null = null
+      let stored: RepeatedLoad | null = null
       for (const load of all) if (load.name === name) stored ??= await repeatLoad(extended, topic, load, opening)
       repeated.set(name, stored)
     }

@@ -33,7 +33,7 @@ const countInBatchesBefore = (bytes: Buffer, offset: bigint, toTime: Instant | n
  * Returns the number of kept records in the whole chain before this offset of the source. Reads at most one segment,
  * except with --to-time.
  */
-const countInChainBefore = async (
+export const countInChainBefore = async (
   stored: StoredPartition,
   offset: bigint,
   toTime: Instant | null,

@@ -15,6 +15,7 @@ import { type Instant, parseInstant } from '../../units.ts'
 import { type ChosenBackup, DEFAULT_RESTORE_OPTIONS, RESTORE_REPORT_STEP_ID, type RestoreOptions } from './options.ts'
 import type { RestorePlan } from './plan.ts'
 import {
+  COMMIT_GROUPS_STEP_ID,
   LOAD_STEP_ID,
   NOTE_SCHEMA_IDS_STEP_ID,
   NOTE_TOPIC_IDS_STEP_ID,
@@ -95,6 +96,8 @@ export interface RestoreRun {
    */
   readonly incarnations: ReadonlyMap<string, 'seen' | 'loaded' | 'unknown'>
   readonly opened: OpenedNames
+  /** Whether the run has passed the step that sets the groups of its main stage. */
+  readonly hasSetGroups: boolean
   /** Whether the run has verified all its topics. It may still have other work, such as starting applications. */
   readonly isRestored: boolean
   /** When the run last worked on a topic, or else when it began. */
@@ -312,6 +315,9 @@ export const readRestoreRun = (lines: readonly JournalLine[]): RestoreRun | null
       topics: all.flatMap(({ name, state }) => (state === 'open' ? [name] : [])),
       groups: unique(listOpenings(lines).flatMap(({ groups }) => groups)),
     },
+    hasSetGroups: lines.some(
+      (line) => (line.type === 'step.settled' || line.type === 'step.nothing') && line.step === COMMIT_GROUPS_STEP_ID,
+    ),
     isRestored: lines.some((line) => line.type === 'step.settled' && line.step === 'verify-restore'),
     changedAt: all.reduce((latest, { changedAt }) => Math.max(latest, changedAt), parseInstant(started.at)),
   }

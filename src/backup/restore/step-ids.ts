@@ -1,7 +1,10 @@
 // The ids of the steps of a restore that both the restore and the readers of its journal need. Journals and the users'
 // configuration refer to them, so they must not change.
 
+export const COMMIT_GROUPS_STEP_ID = 'commit-groups'
+export const FIND_JUMPS_STEP_ID = 'find-jumped-groups'
 export const LOAD_STEP_ID = 'load-data'
+export const MAP_GROUPS_STEP_ID = 'map-groups'
 export const NOTE_SCHEMA_IDS_STEP_ID = 'note-schema-ids'
 export const NOTE_TOPIC_IDS_STEP_ID = 'note-topic-ids'
 export const PRESERVE_OFFSETS_STEP_ID = 'preserve-offsets'

@@ -32,6 +32,7 @@ interface DataRecoveryFlags extends CommonOptions {
   readonly toTime?: Instant
   readonly retainedOnly?: boolean
   readonly restorePurged?: boolean
+  readonly fromRun?: string
 }
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
@@ -45,7 +46,7 @@ export const buildDataOptions = (
   { id, subject }: Scenario,
   stores: BackupStores,
 ): DataRecoveryOptions => {
-  const { group, backup, toTime = null, retainedOnly, restorePurged } = invocation.options
+  const { group, backup, toTime = null, retainedOnly, restorePurged, fromRun } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
   const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
   if (name === undefined || name === '') throw usageError(`the name of the ${subject} is missing`, usage)
@@ -53,6 +54,11 @@ export const buildDataOptions = (
     throw usageError(`${name} is not the name of a topic`, advise`name one topic, without wildcards: ${usage}`)
   if (backup !== undefined && toTime !== null)
     throw usageError('--backup and --to-time contradict each other', 'use one of them')
+  if (fromRun !== undefined && (backup !== undefined || toTime !== null))
+    throw usageError(
+      `--from-run and ${toTime === null ? '--backup' : '--to-time'} contradict each other`,
+      'use one of them',
+    )
   if (restorePurged && toTime !== null)
     throw usageError(
       '--restore-purged and --to-time contradict each other',
@@ -77,6 +83,7 @@ export const buildDataOptions = (
     toTime,
     ...(retainedOnly && { retainedOnly }),
     ...(restorePurged && { restorePurged }),
+    ...omitUndefined({ fromRun }),
   }
 }
 

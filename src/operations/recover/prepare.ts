@@ -140,6 +140,7 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   return {
     ...run,
     runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, openStore, noteLosses }),
+    readsEarlierRun: data.fromRun !== undefined,
     conclude: (result) => releaseLeasesOfEndedRun(ports, data.store, result),
   }
 }

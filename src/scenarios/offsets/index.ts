@@ -20,6 +20,7 @@ export const offsetsScenario: Scenario = {
   flags: {
     group: 'the consumer group',
     backup: 'the backup or saved state with the right offsets',
+    fromRun: 'the restore or recovery whose ending has printed this flag; kdr takes the offsets from its journal',
     toTime:
       'a time before the reset, as 2026-11-23T03:15:00Z (default: the newest backup or saved state with higher offsets, else with different ones)',
   },

@@ -149,6 +149,7 @@ export type ScenarioFlag =
   | 'toTime'
   | 'retainedOnly'
   | 'restorePurged'
+  | 'fromRun'
   | 'restoreRetention'
   | 'noFence'
   | 'connectStopped'

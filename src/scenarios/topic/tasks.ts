@@ -11,6 +11,7 @@ import {
   findTopicIncident,
   reportTopicRecovery,
 } from '../../steps/data/find-topic.ts'
+import { findJumpedGroups } from '../../steps/data/jumped-groups.ts'
 import { planTopicRestore, replaceLiveTopic, saveLiveTopic } from '../../steps/data/replace-topic.ts'
 import { findRunningClients, refuseRunningClients } from '../../steps/restore/clients.ts'
 import { createRestoreComparison } from '../../steps/restore/comparison.ts'
@@ -78,13 +79,17 @@ export const wireTopic = ({ openStore, noteLosses }: ScenarioSources) => {
       checkTarget: [trial.step, restore.plan.step, checkRestorePermissions(restore), schemaIds.note],
       findClients: clients.step,
 
-      deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records, data.toTime)],
+      deleteTopic: [unmanageTopics(guarded), replaceLiveTopic(guarded, incident, records, data.toTime, openStore)],
       createTopic: [createRestoredTopics(guarded), enterLoadMode(guarded), noteTopicIds(restore)],
       loadRecords: [preserveOffsets(guarded), loadRecords(guarded)],
       compareRecords: compareRestoredRecords(restore),
 
       restoreSettings: [restoreTopicConfigs(restore), schemaIds.skip(restore), restoreUnknownConfigs(restore)],
-      restoreGroupOffsets: [groups.step, commitGroupOffsets(groups)],
+      restoreGroupOffsets: [
+        groups.step,
+        commitGroupOffsets(groups),
+        findJumpedGroups(restore, { incident, records, groups, openStore }),
+      ],
       handBackToOperator: manageTopics(restore),
 
       verify: [

@@ -21,6 +21,8 @@ export interface DataRecoveryOptions {
   readonly retainedOnly?: true
   /** If set, the topic keeps its records, and gets back those that Kafka has deleted at the start of its logs. */
   readonly restorePurged?: true
+  /** The run that has left the offsets of the group to the operator. */
+  readonly fromRun?: string
 }
 
 /** Placeholder options, with which kdr can print the steps of a recovery although no topic or group is named. */
@@ -82,7 +84,7 @@ export interface TopicReport extends CommonReport {
 /** The field `recovery` of `kdr recover offsets --output json`. */
 export interface OffsetsReport extends CommonReport {
   readonly group: string
-  readonly source: { readonly kind: 'backup' | 'survey'; readonly name: string; readonly at: string }
+  readonly source: { readonly kind: 'backup' | 'survey' | 'run'; readonly name: string; readonly at: string }
   readonly offsets: readonly {
     readonly topic: string
     readonly partition: number

@@ -41,7 +41,8 @@ import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError, onKdrError } from '../../errors.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import type { PastRestore } from '../../backup/restore/past-restores.ts'
+import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { findBrokerDefaults, hasLoadModeConfigs, type OffsetExtent } from '../../model/contents.ts'
@@ -193,6 +194,19 @@ const countOffsetsAfter = async (
 /** Kafka Streams names its internal topics after the application, which is also its group. */
 const STREAMS_TOPIC_PATTERN = /-(?:changelog|repartition)$/
 
+/** Returns the restore that has loaded the live topic, if it is another run and a resume can still finish it. */
+const findUnfinishedRecovery = ({ history }: ReadWorld, loader: PastRestore | undefined): PastRestore | undefined =>
+  loader?.kind === 'topic' &&
+  loader.run !== history?.own &&
+  !loader.isFinished &&
+  !loader.abandoned &&
+  !loader.supersededBy
+    ? loader
+    : undefined
+
+const adviseOnUnfinishedRun = ({ run }: PastRestore): Message =>
+  advise`to finish the last recovery of the topic: ${kdrNext('runs', 'resume', run)}`
+
 const resolveIncident = async (
   world: ReadWorld,
   { name: topic, toTime, backup, store, retainedOnly, restorePurged }: DataRecoveryOptions,
@@ -243,7 +257,18 @@ const resolveIncident = async (
     },
     signal,
   )
-  if ('blocked' in search) return search
+  // Once the topic has its settings again, only a resume knows the offsets that its groups still need.
+  const unfinished = liveFacts?.interrupted === false ? findUnfinishedRecovery(world, owner?.restore) : undefined
+  const needsOnlyLiveTopic = 'blocked' in search || search.target.original.backup === null
+  if (unfinished?.hasSetGroups === false && needsOnlyLiveTopic)
+    return {
+      blocked: `the run ${unfinished.run} has loaded ${topic}, but has not set the offsets of its groups yet`,
+      hint: advise`${asNext(adviseOnUnfinishedRun(unfinished))}; to do without the offsets: ${kdr('runs', 'abandon', unfinished.run)}`,
+    }
+  if ('blocked' in search)
+    return unfinished === undefined
+      ? search
+      : { ...search, hint: advise`${asNext(adviseOnUnfinishedRun(unfinished))}; ${search.hint}` }
 
   const sources = search.target
   const base = sources.base?.backup?.name ?? null
@@ -268,7 +293,7 @@ const resolveIncident = async (
   if (sources.original.backup === null && afterTime === 0 && live?.extents.every(({ start }) => start === 0n) === true)
     return {
       blocked: `${topic} has no record after ${formatExactUtcTime(toTime ?? 0)}: there is nothing to undo`,
-      hint: 'name an earlier time',
+      hint: unfinished === undefined ? 'name an earlier time' : adviseOnUnfinishedRun(unfinished),
     }
 
   const unsaved: UnsavedPeriod[] = []

@@ -2,7 +2,16 @@
 // survey. The steps choose the old offsets, commit them, read them back and report. They change no topic.
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { compareByPartition, maxOffset } from '../../backup/offsets.ts'
-import { chooseOffsetSnapshot, type OffsetSnapshot, type PastOffset } from '../../backup/recover/offset-history.ts'
+import type { OpenedStore } from '../../backup/recover/incarnations.ts'
+import {
+  chooseOffsetSnapshot,
+  type OffsetChoice,
+  type OffsetSearch,
+  type OffsetSnapshot,
+  type PastOffset,
+} from '../../backup/recover/offset-history.ts'
+import { createOffsetCarrier } from '../../backup/recover/offset-lineage.ts'
+import { readLeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { compact, sumBy, unique } from '../../collections.ts'
 import {
   act,
@@ -66,6 +75,41 @@ const readTopicIds = async (world: ReadWorld, offsets: readonly { readonly topic
   return { clusterId, hidden, topics: new Map(topics.map((topic) => [topic.name, topic])) }
 }
 
+/** Returns a function that carries old offsets into the present topics. It leaves the others as they are. */
+const createPastOffsetCarrier = (world: ReadWorld, opened: OpenedStore, signal: AbortSignal) => {
+  const carryOffset = createOffsetCarrier(opened, signal)
+  const presentIds = new Map<string, string | null>()
+  return async (offsets: readonly PastOffset[]): Promise<readonly PastOffset[]> => {
+    const unread = offsets.filter(({ topic }) => !presentIds.has(topic))
+    if (unread.length > 0) {
+      const { topics } = await readTopicIds(world, unread, signal)
+      for (const { topic } of unread) presentIds.set(topic, topics.get(topic)?.id ?? null)
+    }
+
+    const result: PastOffset[] = []
+    for (const past of offsets) {
+      const [{ topicId }, presentId = null] = [past, presentIds.get(past.topic)]
+      const isOtherTopic = topicId !== null && presentId !== null && topicId !== presentId
+      const carried = isOtherTopic ? await carryOffset({ ...past, topicId }, presentId) : null
+      if (carried === null) result.push(past)
+      else if ('why' in carried) result.push({ ...past, untranslated: carried.why })
+      else result.push({ ...past, ...carried, topicId: presentId })
+    }
+    return result
+  }
+}
+
+/** Explains why an old offset is of no use in the present topic, if one `exists`. */
+const explainOtherTopic = (past: PastOffset, snapshot: string, exists: boolean): Message => {
+  const { topic, untranslated } = past
+  if (untranslated !== undefined)
+    return `the offsets of ${topic} in ${snapshot} cannot be used, because ${untranslated}: kdr sets no offset there`
+  const problem = exists
+    ? `was created again after ${snapshot}, so its old offsets lead to other records`
+    : 'no longer exists'
+  return advise`${topic} ${problem}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`
+}
+
 /** Returns the old offsets that still point to the same records, and a warning for each of the others. */
 const checkPastOffsets = async (
   world: ReadWorld,
@@ -77,18 +121,14 @@ const checkPastOffsets = async (
     return { unknown: `kdr could not describe ${hidden.topic}: ${hidden.error}`, hint: kdr('doctor') }
 
   const warnings = new Set<Message>()
-  const inSameTopics = past.filter(({ topic, partition, topicId }) => {
+  const inSameTopics = past.filter((pastOffset) => {
+    const { topic, partition, topicId } = pastOffset
     const liveTopic = topics.get(topic)
     const isSame =
       liveTopic !== undefined &&
       partition < liveTopic.partitions.length &&
       (liveTopic.id === null || topicId === null || liveTopic.id === topicId)
-    const problem =
-      liveTopic === undefined
-        ? 'no longer exists'
-        : `was created again after ${name}, so its old offsets lead to other records`
-    if (!isSame)
-      warnings.add(advise`${topic} ${problem}: kdr sets no offset there; see ${kdr('recover', 'topic', topic)}`)
+    if (!isSame) warnings.add(explainOtherTopic(pastOffset, name, liveTopic !== undefined))
     else if (liveTopic.id === null || topicId === null)
       warnings.add(`without topic ids, kdr cannot tell whether ${topic} was created again`)
     return isSame
@@ -115,13 +155,30 @@ const checkPastOffsets = async (
         `the records ${pastOffset.offset} to ${start.value - 1n} of ${partition} have expired: ` +
           `the group continues at ${start.value}`,
       )
+    else if (pastOffset.lacksRecords)
+      warnings.add(
+        `the recovered ${partition} lacks the first records that the group had not read: ` +
+          `it continues at ${pastOffset.offset}`,
+      )
   }
   return { target: { valid, warnings: uniqueMessages([...warnings]) } }
 }
 
+/** Takes the offsets that a run has left, and carries them over later recoveries. */
+const chooseLeftOffsets = async (
+  { history }: ReadWorld,
+  run: string,
+  { group, carry }: Pick<OffsetSearch, 'group' | 'carry'>,
+): Promise<OffsetChoice> => {
+  if (history === undefined) return { blocked: `kdr cannot read the run ${run}`, hint: kdr('runs', 'list') }
+  const left = readLeftOffsets(history.runs, run, group)
+  if ('blocked' in left) return left
+  return { ...left, snapshot: { ...left.snapshot, offsets: await carry(left.snapshot.offsets) } }
+}
+
 const resolveOffsetPlan = async (
   world: ReadWorld,
-  { name: group, toTime, backup }: DataRecoveryOptions,
+  { name: group, toTime, backup, fromRun }: DataRecoveryOptions,
   openStore: RecoveryStoreOpener,
 ): Promise<StepResolution<OffsetPlan>> => {
   const signal = world.clock.deadline(hours(1))
@@ -137,7 +194,11 @@ const resolveOffsetPlan = async (
   const committed = Array.from(existing?.offsets ?? [], ([at, position]) => ({ ...at, ...position }))
   const { clusterId, topics } = await readTopicIds(world, committed, signal)
   const current = committed.map((at) => ({ ...at, topicId: topics.get(at.topic)?.id ?? null }))
-  const chosen = await chooseOffsetSnapshot(openedStore, { group, clusterId, toTime, backup, current }, signal)
+  const carry = createPastOffsetCarrier(world, openedStore, signal)
+  const search = { group, clusterId, toTime, backup, current, carry }
+  const chosen = await (fromRun === undefined
+    ? chooseOffsetSnapshot(openedStore, search, signal)
+    : chooseLeftOffsets(world, fromRun, search))
   if ('blocked' in chosen) return chosen
 
   const { snapshot, because } = chosen
@@ -162,12 +223,14 @@ const resolveOffsetPlan = async (
         [`group ${group} already has the offsets of ${snapshot.name}`, ...warnings.slice(0, 3)],
         '; ',
       ),
-      hint: 'name a time before the reset with --to-time',
+      hint: snapshot.kind === 'run' ? 'start its consumers' : 'name a time before the reset with --to-time',
     }
 
   const pastByPartition = new PartitionMap(snapshot.offsets.map((at) => [at, at]))
   const withoutPastOffset = committed.filter((at) => pastByPartition.get(at) === undefined)
+  // A run leaves only the offsets that need a change.
   const keptWarning =
+    snapshot.kind !== 'run' &&
     withoutPastOffset.length > 0 &&
     `${snapshot.name} has no offset in ${joinTruncatedBy(withoutPastOffset, formatPartition)}: these stay as they are`
   const isShareGroup = existing?.isShareGroup === true || snapshot.offsets.some((at) => at.isShareGroup === true)
@@ -201,7 +264,7 @@ export const chooseOffsets = (options: DataRecoveryOptions, openStore: RecoveryS
     summary: ({ source, because, warnings }) =>
       joinAdvice(
         [
-          `the ${nameBaselineKind(source.kind)} of ${formatUtcTime(source.at)} is ${because}`,
+          `the ${source.kind === 'run' ? 'run' : nameBaselineKind(source.kind)} of ${formatUtcTime(source.at)} is ${because}`,
           ...warnings.map((warning) => advise`WARNING: ${warning}`),
         ],
         '; ',
@@ -334,5 +397,8 @@ export const reportOffsets = (plan: Decision<OffsetPlan>): Step =>
       return { target: { group, status, source, offsets, warnings } }
     },
     shortfalls: (_, { warnings }) => warnings.map((what) => shortfall('doubt', what)),
-    summary: ({ group, source }) => `the offsets that ${group} had at ${source.at}`,
+    summary: ({ group, source }) =>
+      source.kind === 'run'
+        ? `the offsets that ${source.name} has left for ${group}`
+        : `the offsets that ${group} had at ${source.at}`,
   }).step

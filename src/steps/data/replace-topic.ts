@@ -33,9 +33,16 @@ import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups, projectTopics } from '../../survey/projection.ts'
 import { formatExactUtcTime, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
 import { getAccessPart, protectStep, type RestoreContext, requireReadableChain } from '../restore/context.ts'
+import {
+  describeLateCommits,
+  getLateCommits,
+  type LateCommit,
+  listLateCommitFollowUps,
+} from '../restore/late-commits.ts'
 import { migrateRestorePlan, resolveRestorePlan } from '../restore/plan.ts'
 import { getTopicPlans, toNewTopics } from '../restore/topics.ts'
 import type { TargetTrial } from '../restore/trial.ts'
+import { listCommitsSinceCopy } from './commits-since-copy.ts'
 import type { RecoveryStoreOpener } from './context.ts'
 import {
   type CombinedRecords,
@@ -391,8 +398,9 @@ export const replaceLiveTopic = (
   incident: Decision<TopicIncident>,
   records: Decision<CombinedRecords>,
   toTime: Instant | null,
+  openStore: RecoveryStoreOpener,
 ): Step =>
-  act<ReplacedTopic>({
+  act<ReplacedTopic & { readonly late: readonly LateCommit[] }>({
     id: 'replace-topic',
     title: 'Delete the topic and create it again',
     brief: true,
@@ -423,11 +431,24 @@ export const replaceLiveTopic = (
 
       // A dry run has no saved copy, so assume that the copy will end where the topic ended when the run began.
       const ends = records.value().saved?.ends ?? atStart?.extents.map(({ end }) => end) ?? []
-      return { target: { topic, id, ends: id === atStart?.shape.id ? ends : [] } }
+      if (id !== atStart?.shape.id) return { target: { topic, id, ends: [], late: [] } }
+
+      const copy = {
+        topic,
+        saved: records.value().saved,
+        isCut: incident.value().sources.original.backup === null && toTime !== null,
+      }
+      const late = await listCommitsSinceCopy(restore, world, openStore, copy)
+      if (!('target' in late)) return late
+      return { target: { topic, id, ends, late: late.target } }
     },
-    preview: ({ topic }, commands) => ({
+    followUps: (target) => listLateCommitFollowUps(getLateCommits(target)),
+    preview: ({ topic, ...rest }, commands) => ({
       sentence: `delete ${topic} and create it again${toTime === null ? '' : `, as it was at ${formatExactUtcTime(toTime)}`}`,
-      changes: describeReplacement(incident.value(), records.value()),
+      changes: [
+        ...describeReplacement(incident.value(), records.value()),
+        ...describeLateCommits(getLateCommits(rest)),
+      ],
       commands: [commands.kafka('kafka-topics', ['--delete', '--topic', topic])],
     }),
     // Records count as saved only if kdr has read the copy back from the store.

@@ -35,6 +35,7 @@ import {
   readChosenMetadata,
   toTargetPartition,
 } from './context.ts'
+import type { LateCommit } from './late-commits.ts'
 
 /** The state of the topics and their groups before the restore's first change. */
 export interface ClientBaseline {
@@ -70,11 +71,14 @@ const buildScope = (topics: readonly string[], readers: ClientBaseline['readers'
   return { topics, groups: groups.map(({ group }) => group) }
 }
 
+export const toCommitKey = ({ topic, partition, offset, group }: Omit<LateCommit, 'committed'>): string =>
+  `${topic} ${partition} ${offset} ${group}`
+
 const listCommittedOffsets = (groups: ReadonlyMap<string, GroupContents>, topics: ReadonlySet<string>) =>
   [...groups].flatMap(([group, { offsets }]) =>
     [...offsets]
       .filter(([{ topic }]) => topics.has(topic))
-      .map(([at, { offset }]) => ({ ...at, group, offset, key: `${at.topic} ${at.partition} ${offset} ${group}` })),
+      .map(([at, { offset }]) => ({ ...at, group, offset, key: toCommitKey({ ...at, offset, group }) })),
   )
 
 const describeClients = (now: Survey, scope: ClientScope): Pick<ClientBaseline, 'summary' | 'isClear'> => {

@@ -6,8 +6,10 @@
 // `repairGroupOffsets`, at the end of the file, resets groups that are beyond the end of a log.
 
 import { type GroupBackup, listGroupsWithOffsets } from '../../backup/format/manifest.ts'
+import { formatSetLeftOffsets, type LeftGroup, type LeftOffsets } from '../../backup/recover/run-offsets.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { COMMIT_GROUPS_STEP_ID, MAP_GROUPS_STEP_ID } from '../../backup/restore/step-ids.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
 import { compact, unique } from '../../collections.ts'
 import { act, type Decision, decide, type Receipt, type Step, type StepResolution } from '../../engine/step.ts'
@@ -27,6 +29,7 @@ import {
 import { isUnansweredChange } from '../../model/missed-answers.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { FollowUp } from '../../model/verdict.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { GroupOffset } from '../../ports/kafka-backup.ts'
@@ -36,7 +39,7 @@ import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import { surveyUntil } from '../polling.ts'
-import { type ClientBaseline, findEarlyReaders } from './clients.ts'
+import { type ClientBaseline, findEarlyReaders, toCommitKey } from './clients.ts'
 import {
   getAccessPart,
   getStoredPartition,
@@ -47,11 +50,20 @@ import {
   surveyAccess,
   toStepId,
 } from './context.ts'
+import { describeLateCommits, getLateCommits, type LateCommit, listLateCommitFollowUps } from './late-commits.ts'
 
 export type GroupOffsetsToRestore = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
 
-export interface GroupRestorePlan {
+/** A group whose offsets the run leaves to the operator. If `isDisputed`, it has committed others since the backup. */
+interface UnsetGroup extends LeftGroup {
+  readonly isDisputed: boolean
+}
+
+export interface GroupRestorePlan extends LeftOffsets {
   readonly groups: GroupOffsetsToRestore
+  readonly left: readonly UnsetGroup[]
+  /** The keys of the offsets in the planned partitions that groups already had before the load, and still have. */
+  readonly staleCommits: readonly string[]
   readonly notRestored: readonly NotRestoredItem[]
   /** Groups that do not continue at the backup's offsets: they are behind them, or have read during the load. */
   readonly behind: readonly string[]
@@ -75,6 +87,7 @@ interface GroupConflict {
   readonly why: Message
   /** Whether the group is behind its offset in the backup. */
   readonly behind: boolean
+  readonly isDisputed?: true
 }
 
 const describeActiveGroup = (state: string, planned: GroupOffset, committed: bigint | undefined): string => {
@@ -90,7 +103,6 @@ const describeActiveGroup = (state: string, planned: GroupOffset, committed: big
  * cluster has it, and `recreated` has the topics that this run has created or found empty.
  */
 const findGroupConflict = (
-  group: string,
   existing: GroupContents | undefined,
   planned: readonly GroupOffset[],
   expired: ExpiredGroupOffsets,
@@ -112,7 +124,7 @@ const findGroupConflict = (
   const behind = misplaced.some((offset) => !isAhead(offset))
   if (isGroupRunning(existing)) {
     const why = describeActiveGroup(existing.state, first, committedOffset(first))
-    return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
+    return { why: behind ? `${why}: stop its consumers, then set its offsets` : why, behind }
   }
 
   // kdr may overwrite an offset that points to expired records of the backup, or into the old topic of the same name.
@@ -128,12 +140,7 @@ const findGroupConflict = (
   const why =
     `it has committed offset ${committedOffset(conflicting)} for ${formatPartition(conflicting)}, ` +
     `the backup has ${conflicting.offset}`
-  return {
-    why: behind
-      ? advise`${why}: if the backup is right, set it with ${kdr('recover', 'offsets', '--group', group)}`
-      : why,
-    behind,
-  }
+  return { why, behind, isDisputed: true }
 }
 
 const describeExpiredRange = (
@@ -151,7 +158,30 @@ const describeExpiredRange = (
 export const hasConsumers = (now: Survey, group: string): Known<boolean> =>
   mapKnown(getAccessPart(now, 'groups'), (groups) => isGroupRunning(groups.get(group) ?? { state: 'Dead' }))
 
-const NO_GROUPS: GroupRestorePlan = { groups: [], notRestored: [], behind: [], unset: [], shareGroups: [], running: [] }
+const NO_GROUPS: GroupRestorePlan = {
+  run: null,
+  groups: [],
+  left: [],
+  staleCommits: [],
+  notRestored: [],
+  behind: [],
+  unset: [],
+  shareGroups: [],
+  running: [],
+}
+
+/** Lists the offsets of stopped groups that are higher than the planned ones. */
+const listHigherCommits = (now: Survey, planned: GroupOffsetsToRestore): readonly LateCommit[] => {
+  const existing = getAccessPart(now, 'groups')
+  return planned.flatMap(({ group, offsets }) => {
+    const found = existing.known ? existing.value.get(group) : undefined
+    if (found === undefined || isGroupRunning(found)) return []
+    return offsets.flatMap(({ topic, partition, offset }) => {
+      const committed = found.offsets.get({ topic, partition })?.offset ?? -1n
+      return committed > offset ? [{ group, topic, partition, offset, committed }] : []
+    })
+  })
+}
 
 /**
  * Translates the offsets of every group in the backup, and sorts the groups: those that get their offsets now, those
@@ -237,6 +267,7 @@ const resolveGroupPlan = async (
   ])
   const restored: GroupOffsetsToRestore[number][] = []
   const waiting: GroupOffsetsToRestore[number][] = []
+  const left: UnsetGroup[] = []
   const loaded = new Set(clients.loaded)
 
   for (const group of groupsWithoutOffsets) {
@@ -259,10 +290,13 @@ const resolveGroupPlan = async (
       continue
     }
 
-    const conflict = findGroupConflict(group.group, existing.value.get(group.group), offsets, expired, recreated)
+    const conflict = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
     if (conflict !== null) {
       notRestored.push({ what, why: conflict.why })
-      if (conflict.behind) behind.push(group.group)
+      if (!conflict.behind) continue
+      behind.push(group.group)
+      const isDisputed = conflict.isDisputed === true
+      left.push({ group: group.group, isShareGroup: shareGroups.has(group.group), offsets, isDisputed })
       continue
     }
 
@@ -273,9 +307,16 @@ const resolveGroupPlan = async (
   const unset = listUncommittedGroups(now, { groups: restored }) ?? []
   // A waiting group does not count as behind, because a later step still sets its offsets.
   const stillBehind = unique(behind).filter((name) => !waiting.some(({ group }) => group === name))
+  const commitsBeforeLoad = new Set(clients.offsets)
+  const staleCommits = listHigherCommits(now, restored)
+    .map(({ committed, ...at }) => toCommitKey({ ...at, offset: committed }))
+    .filter((key) => commitsBeforeLoad.has(key))
   return {
     target: {
+      run: world.history?.own ?? null,
       groups: restored,
+      left,
+      staleCommits,
       notRestored,
       behind: stillBehind,
       unset,
@@ -304,6 +345,22 @@ export const waitForEmptyGroups = (world: ReadWorld, groups: readonly string[]):
   })
 }
 
+/** The ending prints the command for at most this many groups. */
+const MAX_GROUP_COMMANDS = 5
+
+const listUnsetFollowUps = ({ run, left }: GroupRestorePlan): readonly FollowUp<Message>[] => {
+  const others = left.slice(MAX_GROUP_COMMANDS).map(({ group }) => group)
+  return compact<FollowUp<Message>>([
+    ...left.slice(0, MAX_GROUP_COMMANDS).map(({ group, isDisputed }) => ({
+      text: isDisputed
+        ? `group ${group} has other offsets than the backup. If the backup is right, run`
+        : `kdr could not set the offsets of group ${group}. Stop its consumers, then run`,
+      command: formatSetLeftOffsets(run, group),
+    })),
+    others.length > 0 && { text: 'in the same way, set the offsets of the others', groups: others, command: null },
+  ])
+}
+
 /**
  * Builds the step that plans the offsets of every group. `listFencedGroups` returns the groups whose consumers the
  * restore's fence has locked out; the step first waits for their members to leave.
@@ -314,7 +371,7 @@ export const translateGroupOffsets = (
   listFencedGroups: () => readonly string[] = () => [],
 ): Decision<GroupRestorePlan> =>
   decide<GroupRestorePlan>({
-    id: toStepId(restore, 'map-groups'),
+    id: toStepId(restore, MAP_GROUPS_STEP_ID),
     title: 'Find the offset where each consumer group continues',
     why: 'Each group continues at its next unread record, even if that record has a new offset.',
     budget: { expected: seconds(10), deadline: hours(12) },
@@ -329,6 +386,7 @@ export const translateGroupOffsets = (
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
     }),
     isRoutine: ({ notRestored }) => notRestored.length === 0,
+    followUps: listUnsetFollowUps,
     summary: ({ groups, notRestored }) => {
       const count = plural(groups.length, 'group')
       const differences = joinAdviceTruncated(
@@ -418,8 +476,8 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
   /** Kafka's error for each group that it refused. Such a group does not stop the others; the report names it. */
   const refused = new Map<string, string>()
 
-  return act<{ readonly groups: readonly string[] }>({
-    id: toStepId(options, 'commit-groups'),
+  return act<{ readonly groups: readonly string[]; readonly late: readonly LateCommit[] }>({
+    id: toStepId(options, COMMIT_GROUPS_STEP_ID),
     ...(receipt && { receipt, keepsTarget: true }),
     closes: 'itself',
     title: 'Commit the offsets of the consumer groups',
@@ -446,9 +504,17 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>, option
             'and may have processed records twice',
           hint: 'check its application, stop its consumers, then run the same command again',
         }
-      return missing.length === 0 ? { nothing: 'every group already has its offsets' } : { target: { groups: missing } }
+      if (missing.length === 0) return { nothing: 'every group already has its offsets' }
+
+      const stale = new Set(groupPlan.value().staleCommits)
+      const late = listHigherCommits(now, groupPlan.value().groups).filter(
+        ({ committed, ...at }) => !stale.has(toCommitKey({ ...at, offset: committed })),
+      )
+      return { target: { groups: missing, late } }
     },
-    preview: ({ groups }, commands) => ({
+    followUps: (target) => listLateCommitFollowUps(getLateCommits(target)),
+    preview: ({ groups, ...rest }, commands) => ({
+      changes: describeLateCommits(getLateCommits(rest)),
       sentence: `commit offsets of ${plural(groups.length, 'group')}: ${joinTruncated(groups, 10)}`,
       outcome: 'their consumers continue at the next unread record',
       commands: selectPlannedGroups(groupPlan.value(), groups)

@@ -91,6 +91,9 @@ export const overridePlan = (whole: RestorePlan, ...later: readonly RestorePlan[
  * stage count like the others, and a report item that several stages have appears once.
  */
 export const joinGroupPlans = (plans: readonly GroupRestorePlan[]): GroupRestorePlan => ({
+  run: plans[0]?.run ?? null,
+  left: plans.flatMap(({ left }) => left),
+  staleCommits: plans.flatMap(({ staleCommits }) => staleCommits),
   groups: joinGroupOffsets(plans.flatMap(({ groups, running }) => [...groups, ...running])),
   notRestored: [
     ...new Map(

@@ -280,14 +280,16 @@ describe('the recovery of a deleted topic that a client has recreated', () => {
       await shop.simulation.clock.sleep(1000)
       const [takeOver = ''] = shop.simulation.store.list()
       const { deps } = await shop.compose(topicScenario, {}, { takeOver })
-      const result = await (how === 'resume' ? executeRun(deps, takeOver) : executeRun(deps))
-      // A new run finds the topic complete if only the groups were left.
-      if (how === 'new run' && result.outcome === 'refused') expect(result.why).toContain('no earlier topic')
-      else
-        expect([result.outcome, await shop.listUnread('billing')], `${how} ${line}: ${result.why}`).toEqual([
-          'recovered',
-          NEW.slice(-4).sort(),
-        ])
+      let result = await (how === 'resume' ? executeRun(deps, takeOver) : executeRun(deps))
+      // Once the topic is complete, a new run only prints the resume.
+      if (how === 'new run' && result.outcome === 'refused') {
+        expect(result.hint).toContain(`kdr runs resume ${takeOver}`)
+        result = await executeRun((await shop.compose(topicScenario)).deps, takeOver)
+      }
+      expect([result.outcome, await shop.listUnread('billing')], `${how} ${line}: ${result.why}`).toEqual([
+        'recovered',
+        NEW.slice(-4).sort(),
+      ])
       expect(await shop.readKeys(), `${how} ${line}`).toEqual(placeKeys([...OLD, ...NEW]))
     }
   }, 120_000)

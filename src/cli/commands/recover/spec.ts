@@ -53,6 +53,7 @@ const SCENARIO_FLAGS = {
   '--group <name>': defineScenarioFlag('group'),
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
+  '--from-run <run>': defineScenarioFlag('fromRun'),
   '--retained-only': defineScenarioFlag('retainedOnly'),
   '--restore-purged': defineScenarioFlag('restorePurged'),
   '--restore-retention': defineScenarioFlag('restoreRetention'),

@@ -9,6 +9,9 @@ it('previews the offsets of 500 groups without scanning the list of groups once 
   const offsets = [{ topic: 'orders', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }]
   const plan: GroupRestorePlan = {
     groups: names.map((group) => ({ group, offsets })),
+    run: null,
+    left: [],
+    staleCommits: [],
     notRestored: [],
     behind: [],
     unset: [],

@@ -33,8 +33,8 @@ import {
 } from './combined-manifest.ts'
 import { type OpenedStore, openStoredTopic, type StoredTopic, type TopicPart } from './incarnations.ts'
 import { combinePurgedTopic, type PurgeSummary } from './purged-records.ts'
+import type { TopicSources } from './recipe.ts'
 import { type CombinedSegment, createSegmentRewriter, cutPartitionAtTime, toUnchangedSegment } from './route-records.ts'
-import type { TopicSources } from './topic-sources.ts'
 import { type Borrowing, type CompletedTopic, completeStoredTopic, describeTopicAtMoment } from './topic-state.ts'
 
 export interface CombineRequest {

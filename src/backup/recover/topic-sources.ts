@@ -28,34 +28,10 @@ import {
   openSearch,
   type TopicSearch,
 } from './incarnation-finder.ts'
-import type { OpenedStore, StoredIncarnation, TopicPart } from './incarnations.ts'
-import { choosePurgeSources, type PurgeSources, resolveRetention } from './purged-records.ts'
-import { listPartNames } from './recipe.ts'
+import type { OpenedStore, StoredIncarnation } from './incarnations.ts'
+import { choosePurgeSources, resolveRetention } from './purged-records.ts'
+import { listPartNames, type TopicSources } from './recipe.ts'
 import { countLoadedRecords, type NotedLoad, withTopicLoads } from './topic-loads.ts'
-
-/** What the recovered topic is made of, in this order. */
-export interface TopicSources {
-  /** The backup whose records all come back, or null if there is none from before `--to-time`. */
-  readonly base: TopicPart | null
-  /** With `--to-time`, a later copy of the same topic. It supplies the records between the base and that time. */
-  readonly continuation: TopicPart | null
-  /** The last copy of the original topic. It supplies the settings and the offsets of the groups. */
-  readonly original: TopicPart
-  /** The later incarnations, oldest first. */
-  readonly appended: readonly TopicPart[]
-  /**
-   * Null without `--restore-purged`. With it, `continuation` is the original, and `base` is only the oldest archive that
-   * is used. That archive identifies the choice of records, because it stays the same while its chain grows.
-   */
-  readonly purged: PurgeSources | null
-  /** Backups that may have more of the topic, and why kdr cannot use them. */
-  readonly damage: readonly string[]
-  readonly notes: readonly string[]
-  /** The loads that stand in for backups among these sources, each with the backups that have its records. */
-  readonly loads: readonly { readonly name: string; readonly backups: readonly string[] }[]
-  /** A load after the original's backup that kdr cannot repeat. `isCut` is set if it went back to an earlier time. */
-  readonly unrepeated: { readonly at: Instant; readonly records: number; readonly isCut: boolean } | null
-}
 
 type SearchResult =
   | { readonly target: TopicSources; readonly remainder?: string }

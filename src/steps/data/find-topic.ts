@@ -22,9 +22,9 @@ import {
 import { type FirstRecord, MAX_COMPARED_PARTITIONS } from '../../backup/recover/compare-records.ts'
 import { listUsableBackups, type OpenedStore } from '../../backup/recover/incarnations.ts'
 import { readLaterSurvey } from '../../backup/recover/later-survey.ts'
-import { listSourceBackups, migrateTopicSources } from '../../backup/recover/recipe.ts'
+import { listSourceBackups, migrateTopicSources, type TopicSources } from '../../backup/recover/recipe.ts'
 import { withTopicLoads } from '../../backup/recover/topic-loads.ts'
-import { adviseOnRemainder, chooseTopicSources, type TopicSources } from '../../backup/recover/topic-sources.ts'
+import { adviseOnRemainder, chooseTopicSources } from '../../backup/recover/topic-sources.ts'
 import {
   findTopicOwner,
   hasOnlyClientExtras,
@@ -34,6 +34,7 @@ import {
   refuseTopicRecovery,
 } from '../../backup/restore/earlier-loads.ts'
 import { DEFAULT_RESTORE_OPTIONS } from '../../backup/restore/options.ts'
+import type { PastRestore } from '../../backup/restore/past-restores.ts'
 import { toRecordChoices } from '../../backup/restore/restore-run.ts'
 import { describeDeletedRecords } from '../../backup/restore/retained.ts'
 import { describeRetention } from '../../backup/restore/topic-configs.ts'
@@ -41,7 +42,6 @@ import { compact, joinTruncatedBy, sumBy } from '../../collections.ts'
 import { encodeJournalValue } from '../../engine/journal-values.ts'
 import { type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError, onKdrError } from '../../errors.ts'
-import type { PastRestore } from '../../backup/restore/past-restores.ts'
 import { advise, asNext, kdr, kdrNext, type Message } from '../../model/advice.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'

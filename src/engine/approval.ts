@@ -410,7 +410,7 @@ export const approveStep = async (
           gate,
         )
       ) {
-        context.lossFollowUps.push(...warned.followUps)
+        context.lossFollowUps.push(...spellCommands(warned.followUps, context.deps.selection))
         return { target, preview, effect }
       }
     }

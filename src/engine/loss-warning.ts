@@ -1,5 +1,6 @@
 // Adds to a question about lost records what that loss means for clients. The warning is no part of the approval: the
 // offsets of running consumers change all the time, and kdr would otherwise ask again for each change.
+import type { Message } from '../model/advice.ts'
 import type { Survey } from '../model/survey.ts'
 import type { FollowUp } from '../model/verdict.ts'
 import type { ReadWorld } from '../ports/world.ts'
@@ -22,7 +23,7 @@ export const addLossWarning = async (
   world: ReadWorld,
   now: Survey | null,
   { step, target, forced, gate }: LossQuestion,
-): Promise<{ readonly gate: AskedGate; readonly followUps: readonly FollowUp[] }> => {
+): Promise<{ readonly gate: AskedGate; readonly followUps: readonly FollowUp<Message>[] }> => {
   if (gate.effect !== 'lose-data' || warnOfLoss === undefined) return { gate, followUps: [] }
 
   const forcedPartitions = forced.flatMap(({ force }) => (force?.as === 'lose-data' ? force.partitions : []))

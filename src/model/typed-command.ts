@@ -17,7 +17,7 @@ const LOAD_CHOICES = listRestoreFlags(({ advice, needsLoad }) => advice === 'alw
 const CHOICE_SWITCHES = [
   ...listRestoreFlags(({ flag }) => !flag.includes(' ')),
   ...['--dry-run', '--assume-failure', '--if-needed', '--if-stalled', '--parallel-pods', '--replay', '--no-replay'],
-  ...['--producers-stopped', '--start-applications', '--save-baseline', '--restore-purged'],
+  ...['--producers-stopped', '--start-applications', '--save-baseline', '--restore-purged', '--after-loss'],
 ]
 const CHOICES = [
   ...[...CHOICE_SWITCHES, ...listRestoreFlags(), '--stall-timeout', '--shard-timeout'],

@@ -60,6 +60,17 @@ export interface OffsetPastLoss {
   readonly logEnd: string
 }
 
+/** What a later repair must know of such an offset. An older kdr has not recorded it. */
+export interface OffsetEvidence {
+  readonly topicId: string | null
+  /** The leader epoch with which the offset was committed, or -1. */
+  readonly leaderEpoch: number
+  /** The partition's leader has proved that the group skips records. */
+  readonly certain: boolean
+  /** If false, `logEnd` is only the present end of the log, which may have been cut at a lower offset. */
+  readonly cutKnown: boolean
+}
+
 /** Something that a person has to do after the run. */
 export interface FollowUp<Command = string> extends Partial<OpenedNames> {
   /** Says what to do. The topics and groups that it applies to are in their own fields. */
@@ -75,16 +86,21 @@ export interface FollowUp<Command = string> extends Partial<OpenedNames> {
     | 'start-consumers'
     | 'check-dropped-records'
     | 'lift-fence'
+    | 'set-groups-back'
     | 'reset-offsets'
     | 'check-groups'
   /** Set if it mends something that the closing comparison has found missing: its kind, such as `acl`. */
   readonly missing?: string
   /** Set for `reset-offsets`. */
-  readonly offsets?: readonly OffsetPastLoss[]
+  readonly offsets?: readonly (OffsetPastLoss & Partial<OffsetEvidence>)[]
   readonly when?: 'before-opening' | 'after-opening'
   /** When clients were refused, in RFC 3339. `until` is null if they still are. */
   readonly period?: { readonly from: string; readonly until: string | null }
 }
+
+/** Whether the follow-up is about the consumer groups that a loss of records affects. */
+export const isAboutAffectedGroups = ({ kind }: FollowUp): boolean =>
+  kind === 'set-groups-back' || kind === 'reset-offsets' || kind === 'check-groups'
 
 /** Selects the work that cannot wait until the run ends. */
 export const listUrgentNeeds = (followUps: readonly FollowUp[] = []): readonly FollowUp[] =>

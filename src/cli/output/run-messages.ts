@@ -14,6 +14,7 @@ import {
   type FollowUp,
   formatFollowUp,
   hasMissedRto,
+  isAboutAffectedGroups,
   isIncomplete,
   listOwnStepRemarks,
   listShownFollowUps,
@@ -293,7 +294,7 @@ const formatFollowUps = (followUps: readonly FollowUp[], layout: AdviceLayout): 
   const lines = followUps
     .filter((each) => !hidden.includes(each))
     .flatMap((each) =>
-      each.kind === 'reset-offsets' || each.kind === 'check-groups' || (each.missing && each.command)
+      isAboutAffectedGroups(each) || (each.missing && each.command)
         ? [...wrap(`${formatFollowUp({ ...each, command: null })}:`), `  ${each.command}`]
         : wrap(formatFollowUp(each)),
     )

@@ -6,7 +6,7 @@ import { RESTORE_REPORT_STEP_ID, type RestoreReport } from '../../backup/restore
 import { compact, omitUndefined } from '../../collections.ts'
 import type { EventSink } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
-import { usageError } from '../../errors.ts'
+import { hasCode, usageError } from '../../errors.ts'
 import { advise, kdr, type Spelt, spellCommands } from '../../model/advice.ts'
 import type { CommandSelection } from '../../model/kdr-command.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -17,6 +17,7 @@ import {
   DATA_REPORT_STEP_ID,
   type DataRecoveryOptions,
   type OffsetsReport,
+  type RepairsReport,
   type TopicReport,
 } from '../../steps/data/context.ts'
 import { describeUnsavedPeriod } from '../../steps/data/find-topic.ts'
@@ -33,9 +34,39 @@ interface DataRecoveryFlags extends CommonOptions {
   readonly retainedOnly?: boolean
   readonly restorePurged?: boolean
   readonly fromRun?: string
+  readonly afterLoss?: boolean
 }
 
 const TOPIC_NAME_PATTERN = /^[\w.-]{1,249}$/
+
+/** Builds the options of `--after-loss`. It needs a store only for `--backup`, because the journals have the rest. */
+const buildRepairOptions = (
+  { group, backup, toTime, fromRun }: DataRecoveryFlags,
+  stores: BackupStores,
+): DataRecoveryOptions => {
+  if (toTime !== undefined)
+    throw usageError(
+      '--after-loss and --to-time contradict each other',
+      'use one of them: --after-loss sets groups back to where a log was cut, and --to-time to their earlier offsets',
+    )
+  if (fromRun !== undefined) throw usageError('--after-loss and --from-run contradict each other', 'use one of them')
+  if (group === '') throw usageError('the name of the group is missing', 'name a group, or leave out --group')
+  const given = backup?.split(',') ?? []
+  const baselines = given.map((each) => toBackupName(each).replace(/\.json\.gz$/, ''))
+  if (baselines.some((name) => name === '' || name === 'latest'))
+    throw usageError(
+      `--after-loss needs a saved state or backup from before the loss, but got --backup ${backup}`,
+      advise`${kdr('assess')} prints the command with its name`,
+    )
+
+  const options = { name: group ?? '', backup: null, toTime: null, afterLoss: { baselines } }
+  try {
+    return { ...options, store: stores.choose(given[0]).where }
+  } catch (error) {
+    if (given.length > 0 || !hasCode(error, 'no-store')) throw error
+    return { ...options, store: '' }
+  }
+}
 
 /**
  * Builds the options of the recovery from the command line. Throws a usage error if they are wrong or no store is
@@ -46,6 +77,7 @@ export const buildDataOptions = (
   { id, subject }: Scenario,
   stores: BackupStores,
 ): DataRecoveryOptions => {
+  if (invocation.options.afterLoss) return buildRepairOptions(invocation.options, stores)
   const { group, backup, toTime = null, retainedOnly, restorePurged, fromRun } = invocation.options
   const name = subject === 'group' ? group : invocation.args[1]
   const usage = subject === 'group' ? kdr('recover', id, '--group', 'billing') : kdr('recover', id, 'orders')
@@ -132,19 +164,32 @@ const listTopicRows = (report: TopicReport, selection: CommandSelection | undefi
   ])
 }
 
+const describeOffsets = (offsets: OffsetsReport['offsets']): string =>
+  joinWithLimit(offsets.map((at) => `${formatPartition(at)} ${at.offset} (was ${at.before ?? 'none'})`))
+
 const listOffsetRows = ({ source, offsets }: OffsetsReport): ReportRows => [
   ['as of', `${formatUtcTime(source.at)}, from ${source.name}`],
-  ['offsets', joinWithLimit(offsets.map((at) => `${formatPartition(at)} ${at.offset} (was ${at.before ?? 'none'})`))],
+  ['offsets', describeOffsets(offsets)],
 ]
+
+type DataReport = TopicReport | OffsetsReport | RepairsReport
+
+const describeDataReport = (report: DataReport, { selection }: AdviceLayout): readonly [title: string, ReportRows] => {
+  if ('topic' in report) return [`Topic ${report.topic}`, listTopicRows(report, selection)]
+  if ('group' in report) return [`Offsets of group ${report.group}`, listOffsetRows(report)]
+  return [
+    'Groups set back',
+    report.repairs.map(({ group, offsets }) => ['group', `${group}: ${describeOffsets(offsets)}`]),
+  ]
+}
 
 /** Returns a collector that builds the report from the recovery's events, and formats it as text or JSON. */
 export const createDataRecoveryReporter = (layout: AdviceLayout) => {
-  let recoveryReport: TopicReport | OffsetsReport | null = null
+  let recoveryReport: DataReport | null = null
   let restoreReport: Spelt<RestoreReport> | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.target === null) return
-    if (event.step === DATA_REPORT_STEP_ID)
-      recoveryReport = decodeJournalValue(event.target) as TopicReport | OffsetsReport
+    if (event.step === DATA_REPORT_STEP_ID) recoveryReport = decodeJournalValue(event.target) as DataReport
     if (event.step === RESTORE_REPORT_STEP_ID) restoreReport = decodeJournalValue(event.target) as Spelt<RestoreReport>
   }
 
@@ -160,10 +205,7 @@ export const createDataRecoveryReporter = (layout: AdviceLayout) => {
   const lines = (): readonly string[] => {
     const report = getReport()
     if (report === null) return []
-    const [title, rows] =
-      'topic' in report
-        ? [`Topic ${report.topic}`, listTopicRows(report, layout.selection)]
-        : [`Offsets of group ${report.group}`, listOffsetRows(report)]
+    const [title, rows] = describeDataReport(report, layout)
     const remarks = [
       ...report.warnings,
       ...(restoreReport?.notRestored ?? []).map(({ what, why }) => `${what}: ${why}`),

@@ -104,7 +104,7 @@ export interface LossWarning {
   /**
    * The work that the operator must do for the groups. It is printed if the run accepts the loss and then ends early.
    */
-  readonly followUps: readonly FollowUp[]
+  readonly followUps: readonly FollowUp<Message>[]
 }
 
 /**

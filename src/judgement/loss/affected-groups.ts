@@ -10,7 +10,7 @@
 import { compact } from '../../collections.ts'
 import type { LogEnds } from '../../model/loss.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { OffsetPastLoss } from '../../model/verdict.ts'
+import type { OffsetEvidence, OffsetPastLoss } from '../../model/verdict.ts'
 import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, joinTruncatedBy } from '../findings.ts'
@@ -18,6 +18,8 @@ import { type InterruptedLog, type LeaderEpochEnds, toEpochKey } from './measure
 
 const MAX_NAMED_PARTITIONS = 3
 const IDLE_GROUP_STATES: readonly string[] = ['Empty', 'Dead']
+
+type AffectedOffset = OffsetPastLoss & Omit<OffsetEvidence, 'topicId'>
 
 export interface AffectedGroup {
   readonly group: string
@@ -27,14 +29,20 @@ export interface AffectedGroup {
    * The committed offsets that are beyond the end of their log. The list may be empty for a group that is only
    * suspected.
    */
-  readonly offsets: readonly OffsetPastLoss[]
+  readonly offsets: readonly AffectedOffset[]
 }
 
-const toOffsetPastLoss = ({ topic, partition, offset }: GroupOffset, logEnd: number): OffsetPastLoss => ({
+const toOffsetPastLoss = (
+  { topic, partition, offset, leaderEpoch }: GroupOffset,
+  logEnd: number,
+  evidence: Pick<OffsetEvidence, 'certain' | 'cutKnown'>,
+): AffectedOffset => ({
   topic,
   partition,
   committed: String(offset),
   logEnd: String(logEnd),
+  leaderEpoch,
+  ...evidence,
 })
 
 /**
@@ -47,8 +55,9 @@ export const listThreatenedGroups = (groups: readonly GroupOffsets[], logEnds: L
     const onLosingLogs = offsets
       .map((committed) => ({ at: committed, end: logEnds[formatPartition(committed)] }))
       .filter(({ end }) => end !== undefined)
+    // The loss has not happened yet, so no offset is proof for a later repair.
     const beyond = onLosingLogs.flatMap(({ at: committed, end }) =>
-      end != null && committed.offset > end ? toOffsetPastLoss(committed, end) : [],
+      end != null && committed.offset > end ? toOffsetPastLoss(committed, end, { certain: false, cutKnown: true }) : [],
     )
     const mayBeBeyond = onLosingLogs.some(({ end }) => end === null || !IDLE_GROUP_STATES.includes(state))
     return beyond.length > 0 || mayBeBeyond ? { group, isCertain: beyond.length > 0, offsets: beyond } : []
@@ -64,17 +73,14 @@ export interface LeaderAnswers {
 
 /** Checks one committed offset for the three signs in the header. Returns null if it shows none. */
 const judgeOffset = (committed: GroupOffset, log: InterruptedLog, { highWatermarks, epochEnds }: LeaderAnswers) => {
-  const provenEnds = compact([
-    highWatermarks.get(log.name),
-    epochEnds.get(toEpochKey(log.name, committed.leaderEpoch))?.end,
-  ])
-  const exceededEnds = provenEnds.filter((end) => committed.offset > end)
+  const epochEnd = epochEnds.get(toEpochKey(log.name, committed.leaderEpoch))?.end
+  const exceededEnds = compact([highWatermarks.get(log.name), epochEnd]).filter((end) => committed.offset > end)
   const isSuspect = log.mayHaveLost && log.end !== null && committed.offset > log.end
   if (exceededEnds.length === 0 && !isSuspect) return null
-  return {
-    isCertain: exceededEnds.length > 0,
-    offset: toOffsetPastLoss(committed, Math.min(...compact([log.end]), ...exceededEnds)),
-  }
+  return toOffsetPastLoss(committed, Math.min(...compact([log.end]), ...exceededEnds), {
+    certain: exceededEnds.length > 0,
+    cutKnown: log.end !== null || (epochEnd !== undefined && committed.offset > epochEnd),
+  })
 }
 
 /** Lists the groups that skip new records after a recovery, or may have skipped some. */
@@ -89,8 +95,8 @@ export const listAffectedGroups = (
       const log = logsByName.get(formatPartition(committed))
       return (log && judgeOffset(committed, log, answers)) ?? []
     })
-    const isCertain = judged.some((each) => each.isCertain)
-    return judged.length === 0 ? [] : { group, isCertain, offsets: judged.map(({ offset }) => offset) }
+    const isCertain = judged.some((each) => each.certain)
+    return judged.length === 0 ? [] : { group, isCertain, offsets: judged }
   })
 }
 

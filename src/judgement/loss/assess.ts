@@ -21,6 +21,7 @@ import {
 import { isToolTopic } from '../../model/tool-topics.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural } from '../../units.ts'
+import type { GroupFinding } from './group-repairs.ts'
 import {
   type AssessBaseline,
   assessPartition,
@@ -50,6 +51,8 @@ export interface GroupAssessment {
   readonly state: GroupOffsetProblem
   /** The offset from which the group would miss no record, or null if that is not known. */
   readonly next: bigint | null
+  /** Set if `next` is a known cut, to which kdr can set the group back. */
+  readonly finding?: GroupFinding
 }
 
 /**
@@ -75,13 +78,13 @@ const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readon
 
 /** Lists the committed offsets that have a problem. Returns null if the groups could not be read. */
 const assessGroups = (
-  against: AssessBaseline,
-  currentSurvey: SavedSurvey,
+  { against, now: currentSurvey, traces }: AssessmentInput,
   judged: readonly PartitionAssessment[],
 ): readonly GroupAssessment[] | null => {
   if (currentSurvey.groups === null) return null
 
   const partitions = indexByName(iterateSavedPartitions(currentSurvey))
+  const baselinePartitions = indexByName(iterateSavedPartitions(against.survey))
   const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
   const baselineOffsets = against.kind === 'survey' ? listGroupOffsets(against.survey) : []
   const baselineOffsetsByKey = new Map(baselineOffsets.map((row) => [toOffsetKey(row.group, row), row.offset]))
@@ -97,7 +100,27 @@ const assessGroups = (
       cut,
     )
     if (state === null) return []
-    return [{ ...row, state, next: state === 'before-start' ? partition.logStart : (cut ?? partition.highWatermark) }]
+    if (state === 'before-start') return [{ ...row, state, next: partition.logStart }]
+
+    const was = baselinePartitions.get(formatPartition(row))
+    const isSameTopic = against.kind !== 'cluster' && was?.topic.id === partition.topic.id
+    // If only records from after a saved survey are lost, the log was cut where the survey's leader epoch ends.
+    const laterCut = isSameTopic && against.kind === 'survey' ? traces.get(formatPartition(row))?.end : null
+    const next = cut ?? laterCut ?? null
+    if (next === null || against.kind === 'cluster') return [{ ...row, state, next: next ?? partition.highWatermark }]
+    const { offset: committed, ...where } = row
+    const finding = {
+      ...where,
+      topicId: partition.topic.id,
+      committed,
+      leaderEpoch: isSameTopic && state === 'skips' ? was.leaderEpoch : null,
+      cut: next,
+      isCertain: true,
+      source: against.name,
+      // An offset beyond the end of its log is wrong now, whatever was repaired before.
+      at: state === 'skips' ? against.survey.takenAt : currentSurvey.takenAt,
+    }
+    return [{ ...row, state, next, finding }]
   })
 
   if (against.kind !== 'survey') return misplaced
@@ -291,7 +314,7 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
     alsoAgainst: [],
     partitions,
     changed: [...currentPartitions.values()].filter((row) => isDataPartition(row) && hasChanged(row)).length,
-    groups: assessGroups(against, currentSurvey, partitions),
+    groups: assessGroups(input, partitions),
     groupsUnchecked: findGroupsUncheckedReason(input),
     doubts: survey.complete ? [] : [`${name} does not have every topic`],
   })

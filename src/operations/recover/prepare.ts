@@ -106,7 +106,7 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
   const { data, rebuild } = options
   // The name of a backup of the schemas may be a path in another store.
   const given = resumed || options.schemas === null ? undefined : plan.choices.backup
-  const where = rebuild?.backup?.store ?? data?.store ?? store ?? (given && ports.stores.choose(given).where)
+  const where = rebuild?.backup?.store ?? (data?.store || store) ?? (given && ports.stores.choose(given).where)
   const run = { world, session, options, need: scenario.need(options), assumesFailure, amend, stores: { where } }
 
   if (rebuild?.backup) {
@@ -134,6 +134,10 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
       ...(survey && { findStatesBeforeOutage: async () => [{ survey, nextAt: survey.takenAt }] }),
     }
     return { ...run, runbook: await loadRunbook(withClusterTitle(scenario, world), sources) }
+  }
+  if (data.afterLoss !== undefined) {
+    const readGroupFindings = (await import('./group-findings.ts')).openGroupFindings(ports, world, data)
+    return { ...run, runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, readGroupFindings }) }
   }
   const openStore = openRecoveryStore(scope, () => ports.stores.at(data.store), { getOwner: scope.getRun })
   const noteLosses = (loaded: TopicLoad) => ports.noteTopicRestore(world, data.store, loaded)

@@ -1,5 +1,5 @@
-// Defines the scenario in which a consumer group's offsets were reset or deleted by mistake. The group's topics are
-// intact, and kdr does not touch them.
+// Defines the scenario in which a consumer group's offsets were reset or deleted by mistake, or lie beyond lost
+// records. kdr does not touch the group's topics.
 
 import { arrangeTasks, toOutline } from '../../engine/outline.ts'
 import { projectGroupDeleted } from '../../survey/projection-disasters.ts'
@@ -19,8 +19,10 @@ export const offsetsScenario: Scenario = {
   objectives: { rto: minutes(10), rpoRecords: 0 },
   flags: {
     group: 'the consumer group',
-    backup: 'the backup or saved state with the right offsets',
     fromRun: 'the restore or recovery whose ending has printed this flag; kdr takes the offsets from its journal',
+    afterLoss:
+      'set back the groups that skip new records after a loss; a group that is only suspected needs --group too',
+    backup: 'the backup or saved state with the right offsets; with --after-loss, the one that kdr assess has used',
     toTime:
       'a time before the reset, as 2026-11-23T03:15:00Z (default: the newest backup or saved state with higher offsets, else with different ones)',
   },
@@ -29,6 +31,7 @@ export const offsetsScenario: Scenario = {
     '--group billing --cluster prod --dry-run',
     '--group billing --bootstrap kafka1:9092 --store /var/kafka-backups',
     '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
+    '--after-loss --cluster prod',
   ],
   diagnosis: null,
   example: (now, _, name) => projectGroupDeleted(now, name),

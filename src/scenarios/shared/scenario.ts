@@ -23,6 +23,7 @@ import type { Fault } from '../../ports/faults.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { warnOfAffectedGroups } from '../../steps/checks/affected-groups.ts'
 import type { DataRecoveryOptions, RecoveryStoreOpener } from '../../steps/data/context.ts'
+import type { GroupFindingsReader } from '../../steps/data/repair-records.ts'
 import type { SavedStateFinder } from '../../steps/partitions/saved-replicas.ts'
 import type { ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
 import type { ScramPasswordLookup } from '../../steps/rebuild/users-and-configs.ts'
@@ -154,6 +155,7 @@ export type ScenarioFlag =
   | 'noFence'
   | 'connectStopped'
   | 'group'
+  | 'afterLoss'
 
 /** What the steps read apart from the cluster. */
 export interface ScenarioSources {
@@ -172,6 +174,7 @@ export interface ScenarioSources {
   /** Omitted if there is no store. */
   readonly compareWithStore?: StoreComparer
   readonly noteLosses?: TopicRestoreNoter
+  readonly readGroupFindings?: GroupFindingsReader
 }
 
 /** The archives for `kdr show`, which has chosen no backup. Steps that would read one then have no preview. */

@@ -1,9 +1,11 @@
 // The first and the last task of `kdr runs abandon`: they check that the run may be given up, and close it.
+
 import type { JournalLine } from '../../engine/journal.ts'
 import { isRunFinal, replayJournal } from '../../engine/run-state.ts'
 import { inspect, perform, type Step } from '../../engine/step.ts'
 import { kdr } from '../../model/advice.ts'
 import type { TemporaryChange } from '../../model/left-changes.ts'
+import { isAboutAffectedGroups } from '../../model/verdict.ts'
 import { seconds } from '../../units.ts'
 import type { ApplicationHealthUrls } from '../rebuild/applications.ts'
 
@@ -72,8 +74,6 @@ export const closeRun = ({ id, lines, changes }: AbandonedRun): Step =>
     act: async () => null,
     // The consumer groups that a loss has hit still need this work.
     followUps: () =>
-      (lines.findLast((line) => line.type === 'run.finished')?.verdict?.followUps ?? []).filter(
-        ({ kind }) => kind === 'reset-offsets' || kind === 'check-groups',
-      ),
+      (lines.findLast((line) => line.type === 'run.finished')?.verdict?.followUps ?? []).filter(isAboutAffectedGroups),
     summary: () => 'the run is closed',
   })

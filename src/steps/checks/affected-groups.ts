@@ -1,8 +1,8 @@
 // Finds the consumer groups that a loss of records affects. New records get the offsets of the lost ones, so a group
 // that had read those offsets would skip them. kdr reads the groups twice: for the question that accepts the loss, and
-// at the end of the recovery. It only prints the reset commands, because only the owner of an application knows whether
-// it may process records twice.
-import { compact } from '../../collections.ts'
+// at the end of the recovery. It only prints the commands that set them back, because only the owner of an application
+// knows whether it may process records twice.
+import { compact, unique } from '../../collections.ts'
 import { forEach, inspect, type LossWarning, type RunbookPart, type Step } from '../../engine/step.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import {
@@ -15,6 +15,7 @@ import {
   listThreatenedGroups,
 } from '../../judgement/loss/affected-groups.ts'
 import type { InterruptedLog } from '../../judgement/loss/measure.ts'
+import type { Message } from '../../model/advice.ts'
 import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { LogEnds } from '../../model/loss.ts'
 import { formatPartition, parsePartition } from '../../model/partitions.ts'
@@ -25,6 +26,7 @@ import type { GroupOffsets } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
+import { adviseOnRepairs, FIND_AFFECTED_STEP_ID } from '../data/repair-records.ts'
 import { readLeaderEpochEndOffsets } from '../partitions/replica-disks.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
 import type { LossMeter } from './loss-meter.ts'
@@ -66,24 +68,32 @@ const readGroupsForQuestion = async (world: ReadWorld): Promise<GroupReading> =>
 }
 
 /**
- * Returns the commands that are left to the operator: an offset reset for each affected group, and a manual check if
- * `unchecked` has partitions whose groups could not be read.
+ * Returns the commands that are left to the operator: kdr's repair, the same by hand for each affected group, and a
+ * manual check if `unchecked` has partitions whose groups could not be read.
  */
-const listFollowUps = (
-  { platform: { commands } }: ReadWorld,
+const listFollowUps = async (
+  { platform: { commands }, backup, clock }: ReadWorld,
   affected: readonly AffectedGroup[],
   unchecked: LogEnds,
-): readonly FollowUp[] => {
-  const resets = affected.map((each): FollowUp => {
+): Promise<readonly FollowUp<Message>[]> => {
+  const names = unique(affected.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)))
+  // Without the id of its topic, a later repair treats an offset as only suspected.
+  const described =
+    names.length === 0
+      ? null
+      : await callWithin(clock, QUESTION_TIMEOUT_MS, (signal) => backup.topics(names, signal)).catch(() => null)
+  const ids = new Map(described?.topics.map(({ name, id }) => [name, id]))
+  const byHand = affected.map((each): FollowUp => {
     const offsets = each.offsets.map(({ topic, partition, logEnd }) => ({ topic, partition, offset: BigInt(logEnd) }))
     return {
       kind: 'reset-offsets',
       text: describeAffectedGroup(each),
       command: formatResetOffsetsCommand(commands, { group: each.group, offsets }),
       groups: [each.group],
-      offsets: each.offsets,
+      offsets: each.offsets.map((at) => ({ ...at, topicId: ids.get(at.topic) ?? null })),
     }
   })
+  const resets = [...adviseOnRepairs(affected), ...byHand]
   if (Object.keys(unchecked).length === 0) return resets
 
   const command = commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])
@@ -109,7 +119,7 @@ export const warnOfAffectedGroups = async (
   return {
     text,
     groups: { affected: threatened.map(({ group }) => group), complete: isComplete },
-    followUps: listFollowUps(world, certain, isFullyKnown ? {} : logEnds),
+    followUps: await listFollowUps(world, certain, isFullyKnown ? {} : logEnds),
   }
 }
 
@@ -143,8 +153,8 @@ const askLeaders = async (
 }
 
 const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
-  inspect<{ readonly affected: readonly AffectedGroup[]; readonly followUps: readonly FollowUp[] }>({
-    id: 'find-affected-groups',
+  inspect<{ readonly affected: readonly AffectedGroup[]; readonly followUps: readonly FollowUp<Message>[] }>({
+    id: FIND_AFFECTED_STEP_ID,
     title: 'Find the consumer groups that skip new records',
     why: 'New records get the offsets of lost ones. A group that had read those offsets does not read them again.',
     budget: { expected: seconds(2), deadline: minutes(10) },
@@ -166,7 +176,7 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
         ({ name, end }) => !isComplete || (end === null && committed.has(name) && !answers.highWatermarks.has(name)),
       )
       const unchecked = Object.fromEntries(unjudged.map(({ name, end }) => [name, end]))
-      return { target: { affected, followUps: listFollowUps(world, affected, unchecked) } }
+      return { target: { affected, followUps: await listFollowUps(world, affected, unchecked) } }
     },
     followUps: ({ followUps }) => followUps,
     // Show no result here, because the summary at the end of the run names the groups.
@@ -174,7 +184,7 @@ const findAffectedGroups = (listLogs: () => readonly InterruptedLog[]): Step =>
     summary: ({ affected, followUps }) =>
       compact([
         affected.length > 0 && joinTruncatedBy(affected, ({ group }) => group),
-        followUps.length > affected.length && 'not every group could be read',
+        followUps.some(({ kind }) => kind === 'check-groups') && 'not every group could be read',
       ]).join('; ') || 'kdr found none',
   })
 

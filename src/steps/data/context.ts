@@ -23,6 +23,11 @@ export interface DataRecoveryOptions {
   readonly restorePurged?: true
   /** The run that has left the offsets of the group to the operator. */
   readonly fromRun?: string
+  /**
+   * If set, kdr sets back the groups that a loss has left beyond a cut. `baselines` are the saved states and backups with
+   * which `kdr assess` has found further ones. `name` is empty for all groups, and `store` if there is none.
+   */
+  readonly afterLoss?: { readonly baselines: readonly string[] }
 }
 
 /** Placeholder options, with which kdr can print the steps of a recovery although no topic or group is named. */
@@ -92,4 +97,18 @@ export interface OffsetsReport extends CommonReport {
     readonly before: string | null
     readonly offset: string
   }[]
+}
+
+/** The field `recovery` of `kdr recover offsets --after-loss --output json`. */
+export interface RepairsReport extends CommonReport {
+  readonly repairs: readonly {
+    readonly group: string
+    /** The runs, saved states and backups that show the cuts. */
+    readonly sources: readonly string[]
+    /** The number of offsets that the group goes back and that the logs have. */
+    readonly repeats: number
+    readonly offsets: OffsetsReport['offsets']
+  }[]
+  /** The groups that kdr has left beyond a cut, because they are only suspected. */
+  readonly suspected: readonly string[]
 }

@@ -69,7 +69,11 @@ interface OffsetPlan {
 }
 
 /** Describes the topics of these offsets. `hidden` is a topic that kdr could not describe although it may exist. */
-const readTopicIds = async (world: ReadWorld, offsets: readonly { readonly topic: string }[], signal: AbortSignal) => {
+export const readTopicIds = async (
+  world: ReadWorld,
+  offsets: readonly { readonly topic: string }[],
+  signal: AbortSignal,
+) => {
   const { topics, missing, clusterId } = await world.backup.topics(unique(offsets.map(({ topic }) => topic)), signal)
   const hidden = missing.find(({ error }) => error !== 'UNKNOWN_TOPIC_OR_PARTITION')
   return { clusterId, hidden, topics: new Map(topics.map((topic) => [topic.name, topic])) }
@@ -307,6 +311,24 @@ const describeMoves = (offsets: readonly OffsetChange[]): readonly string[] => {
   ])
 }
 
+export const SAVED_OFFSETS_FILE = 'offsets-before.csv'
+
+/** Returns the survey as it will be once the group has these offsets. */
+export const projectCommittedOffsets = (
+  now: Survey,
+  group: string,
+  offsets: readonly Omit<GroupOffset, 'leaderEpoch'>[],
+): Survey =>
+  projectAccessAndGroups(now, (rights) => {
+    if (!rights.groups.known) return rights
+    const committed = new PartitionMap(rights.groups.value.get(group)?.offsets)
+    for (const at of offsets) committed.set(at, at)
+    return {
+      ...rights,
+      groups: known(new Map(rights.groups.value).set(group, { state: 'Empty', offsets: committed }), 'projected'),
+    }
+  })
+
 export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): Step =>
   act<{ readonly group: string; readonly offsets: readonly OffsetChange[] }>({
     id: 'set-offsets',
@@ -337,22 +359,13 @@ export const setOffsets = (plan: Decision<OffsetPlan>, toTime: Instant | null): 
       const lines = offsets.flatMap(({ topic, partition, before }) =>
         before === null ? [] : [`${topic},${partition},${before}\n`],
       )
-      world.saveEvidence('offsets-before.csv', lines.join(''))
+      world.saveEvidence(SAVED_OFFSETS_FILE, lines.join(''))
       const { restore } = world.change
       await (plan.value().isShareGroup
         ? restore.setShareGroupOffsets(group, offsets, signal)
         : restore.commitOffsets(group, offsets, signal))
     },
-    expect: (now, { group, offsets }) =>
-      projectAccessAndGroups(now, (rights) => {
-        if (!rights.groups.known) return rights
-        const committed = new PartitionMap(rights.groups.value.get(group)?.offsets)
-        for (const at of offsets) committed.set(at, at)
-        return {
-          ...rights,
-          groups: known(new Map(rights.groups.value).set(group, { state: 'Empty', offsets: committed }), 'projected'),
-        }
-      }),
+    expect: (now, { group, offsets }) => projectCommittedOffsets(now, group, offsets),
     done: (now) => checkOffsetsSet(now, plan.value()),
   })
 

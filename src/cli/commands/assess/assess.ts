@@ -50,6 +50,7 @@ import { saveNodes } from '../../wiring/saved-nodes.ts'
 import { openLocalState, openWorld, withWorld } from '../../wiring/world.ts'
 import { findAssessBaseline, parseAgainstFlag } from './baseline.ts'
 import { compareWithBaseline } from './comparison.ts'
+import { addGroupRepair } from './group-repair.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
 export const spec = defineCommand({
@@ -350,7 +351,7 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
     busy.update('looking for an earlier saved state or backup')
 
     const past = { restored: listRestoredTopics(runs), recoveries: listRecordedRecoveries(runs, world.name) }
-    const { assessment, against } = await compareWithBaselines({
+    const { assessment: found, against } = await compareWithBaselines({
       invocation,
       ports: world.ports,
       now,
@@ -360,8 +361,9 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
     busy.update('comparing settings, ACLs, users, quotas and schemas')
     const comparison = await compareWithBaseline(invocation, world, against, now)
     busy.close()
+    const { assessment, repair } = await addGroupRepair(invocation, found)
 
-    if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment, comparison))
+    if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment, comparison, repair))
     else if (terminal.format === 'csv') printLines(terminal, formatAssessmentCsv(assessment))
     else
       printLines(
@@ -369,6 +371,7 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
         formatAssessment(assessment, comparison, {
           because: against.because,
           isStateSaved: against.isStateSaved,
+          repair,
           commands: world.ports.platform.commands,
           style,
           columns: terminal.columns,

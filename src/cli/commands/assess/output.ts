@@ -36,7 +36,11 @@ const toMissingJson = (item: MissingItem) => ({
 })
 
 /** Returns the JSON document of an assessment, which docs/reference/json.md describes. */
-export const toAssessmentJson = (assessment: LossAssessment, comparison: BaselineComparison): unknown => {
+export const toAssessmentJson = (
+  assessment: LossAssessment,
+  comparison: BaselineComparison,
+  repair: Message | null = null,
+): unknown => {
   const { cluster, verdict, examined, against, alsoAgainst, window, records, partitions, groups } = assessment
   return {
     schema: 'kdr/assessment/1',
@@ -66,6 +70,7 @@ export const toAssessmentJson = (assessment: LossAssessment, comparison: Baselin
         offset: offset.toString(),
         state,
       })) ?? null,
+    repairGroups: repair,
     comparison: { ...comparison, missing: comparison.missing.map(toMissingJson) },
   }
 }
@@ -142,13 +147,15 @@ const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
 /** Lists the committed offsets that are wrong after the loss, with the command that repairs one as an example. */
 const formatGroupProblems = (
   groups: LossAssessment['groups'],
-  commands: PlatformCommands,
-  columns: number,
-): readonly string[] => {
+  { commands, columns, repair = null }: AssessmentLayout,
+): readonly Message[] => {
   if (groups === null || groups.length === 0) return []
   const hiddenRows = groups.length - MAX_ROWS
   // `next` is the offset from which the group would miss no record, if kdr knows it.
   const repairable = groups.find(({ next }) => next !== null)
+
+  const byHand =
+    repair === null ? 'Stop the consumers of the group, then set its offset:' : 'Or set each offset by hand:'
 
   const formatRepair = ({ group, topic, partition, next }: GroupAssessment): string =>
     commands.kafka('kafka-consumer-groups', [
@@ -162,7 +169,7 @@ const formatGroupProblems = (
       '--execute',
     ])
 
-  return compact([
+  return compact<Message>([
     '',
     'Consumer groups:',
     ...groups
@@ -176,9 +183,8 @@ const formatGroupProblems = (
         ),
       ),
     hiddenRows > 0 && `  and ${hiddenRows} more: --output json`,
-    ...(repairable === undefined
-      ? []
-      : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repairable)}`]),
+    ...(repair === null ? [] : ['Stop their consumers, then let kdr set the groups back:', advise`  ${repair}`]),
+    ...(repairable === undefined ? [] : [byHand, `  ${formatRepair(repairable)}`]),
   ])
 }
 
@@ -227,6 +233,8 @@ export interface AssessmentLayout {
   /** Why kdr chose this snapshot or backup for the comparison, if the operator named none. */
   readonly because: string | null
   readonly isStateSaved?: boolean | undefined
+  /** The command with which kdr sets the groups back, if it can. */
+  readonly repair?: Message | null
   readonly commands: PlatformCommands
   readonly style: TextStyle
   readonly columns: number
@@ -247,8 +255,9 @@ const adviseOnUncountedLoss = (isStateSaved: boolean): readonly Message[] => [
 export const formatAssessment = (
   assessment: LossAssessment,
   comparison: BaselineComparison,
-  { because, isStateSaved = false, commands, style, columns }: AssessmentLayout,
+  layout: AssessmentLayout,
 ): readonly Message[] => {
+  const { because, isStateSaved = false, style, columns } = layout
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const newerRecordsCaveat =
     changed > 0 && records.lost === 0
@@ -278,7 +287,7 @@ export const formatAssessment = (
     formatHeadline(assessment, comparison, style),
     ...formatLabelledValues(facts, columns),
     ...formatPartitionLosses(partitions, columns),
-    ...formatGroupProblems(groups, commands, columns),
+    ...formatGroupProblems(groups, layout),
     ...formatMissing(comparison, columns),
     ...(isUncounted ? ['', ...adviseOnUncountedLoss(isStateSaved)] : []),
   ]

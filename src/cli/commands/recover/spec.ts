@@ -51,6 +51,7 @@ const SCENARIO_FLAGS = {
   '--schemas <file>': defineScenarioFlag('schemas'),
   '--snapshot <paths>': defineScenarioFlag('snapshot'),
   '--group <name>': defineScenarioFlag('group'),
+  '--after-loss': defineScenarioFlag('afterLoss'),
   '--backup <name>': defineScenarioFlag('backup'),
   '--to-time <time>': { ...defineScenarioFlag('toTime'), parse: parseTimeFlag },
   '--from-run <run>': defineScenarioFlag('fromRun'),

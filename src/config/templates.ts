@@ -272,7 +272,12 @@ export interface DiscoveredPlatform {
   readonly what: string
   readonly platform:
     | { readonly kind: 'kubernetes'; readonly context: string | null; readonly namespace: string }
-    | { readonly kind: 'docker'; readonly project: string; readonly context?: string | null }
+    | {
+        readonly kind: 'docker'
+        readonly project: string
+        readonly context?: string | null
+        readonly host?: string | null
+      }
 }
 
 const toYamlScalar = (text: string): string => stringify(text, { lineWidth: 0 }).trim()
@@ -297,8 +302,8 @@ const renderPlatformLines = ({ platform }: DiscoveredPlatform): readonly string[
         'docker:',
         `  project: ${toYamlScalar(platform.project)}`,
         ...(platform.context ? [`  context: ${toYamlScalar(platform.context)}`] : []),
-        '  # Without context or host: DOCKER_HOST, then the current Docker context.',
-        '  # host: ssh://ops@kafka-host',
+        ...(platform.host ? [`  host: ${toYamlScalar(platform.host)}`] : []),
+        '  # Without context or host, kdr follows DOCKER_HOST, then the current Docker context.',
       ]
     : compact([
         'kubernetes:',

@@ -50,6 +50,12 @@ export interface ClusterSighting {
   readonly location: PlatformLocation
 }
 
+/** Where a diagnosis has looked, and where kdr on this machine last saw a broker of the cluster run, if it ever has. */
+export interface Whereabouts {
+  readonly looked: PlatformLocation
+  readonly lastSeen: PlatformLocation | null
+}
+
 /**
  * Compares two locations. Two names of a context may mean one server. Tunnels to two servers may use the same local
  * port, so on a loopback address the names count too.
@@ -60,6 +66,9 @@ export const isSameLocation = (one: PlatformLocation, other: PlatformLocation): 
   const isOtherTunnel = /\/\/(?:localhost|127\.[\d.]+|\[::1\]):/.test(address) && one.context !== other.context
   return address === getLocationAddress(other) && new Set(names).size <= 1 && !isOtherTunnel
 }
+
+export const hasMoved = ({ looked, lastSeen }: Whereabouts): boolean =>
+  lastSeen !== null && !isSameLocation(looked, lastSeen)
 
 /** Where a printed command must act. Without `context` or `kubeconfig`, it uses the user's default. */
 export interface KubectlPlace {

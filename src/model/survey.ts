@@ -11,6 +11,7 @@ import type { AccessAndGroups, ClusterContents, DeclaredTopics, GroupProgress, R
 import type { FullDiskUsage, TopicSize } from './disk-usage.ts'
 import type { GoodNews } from './evidence.ts'
 import { isKnownTrue, isUnknownBecause, type Known, type ValueSource, valueForDisplay } from './known.ts'
+import type { Whereabouts } from './location.ts'
 import { type ClusterNode, isNodeDown, isScaleDownLeftover, type TargetIdentity } from './node.ts'
 import type { MirrorRoute, MirrorSettings } from './pair/mirror.ts'
 import type { MirrorControl, MirrorStatus, PairMember, PairRecord, PairSettings } from './pair/pair.ts'
@@ -550,6 +551,8 @@ export interface Diagnosis extends DiagnosisAdvice {
   readonly storedData?: 'missing' | 'unread'
   /** Set if topics lack records of a backup, but too few for a reset. That changes no verdict. */
   readonly lostRecords?: Message
+  /** Set if the cluster looks lost, or no broker runs here and kdr last saw it somewhere else. */
+  readonly where?: Whereabouts
   /** Set if the verdict is `unknown` only because of `storedData`. */
   readonly isStoreVerdict?: true
   /** Set if the disk of a broker is full. */

@@ -114,6 +114,11 @@ export interface DiagnosisPorts {
   readRuns(cluster?: string): Promise<KnownRuns>
   /** Returns when a command last found this cluster healthy after a failure. */
   readHealthyAt(target: TargetIdentity): Promise<Instant | null>
+  /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
+  findLastLocation(
+    world: World,
+    pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>,
+  ): Promise<PlatformLocation | undefined>
 }
 
 export interface OperationPorts extends DiagnosisPorts {
@@ -132,11 +137,6 @@ export interface OperationPorts extends DiagnosisPorts {
   openHistory(world: World): Promise<RunStore>
   /** Returns when and where the cluster of the backup was last alive. */
   findStopEvidence(world: World, pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>): Promise<StopEvidence | undefined>
-  /** Returns the place in which kdr last saw this cluster, or the cluster of the backup. */
-  findLastLocation(
-    world: World,
-    pinned: Pick<RebuildOptions, 'backup' | 'backupOf'>,
-  ): Promise<PlatformLocation | undefined>
   /** Tells other machines if a restore has brought back the last topics that a reset had taken. */
   noteTopicRestore(world: World, where: string, loaded: TopicLoad): ReturnType<TopicRestoreNoter>
   /** Saves the schemas of a backup in a file, where a resumed run finds them again. */

@@ -7,6 +7,7 @@ import type { Invocation } from '../invocation.ts'
 import { chooseBackupStore, chooseStoreByLocation, toStoreAccess } from '../wiring/backup-store.ts'
 import { isPracticeLab, loadCommandConfig, withClusterName } from '../wiring/cluster-names.ts'
 import { findPairOfCluster, openPair, selectPair } from '../wiring/pair.ts'
+import { findLastLocation } from '../wiring/sightings.ts'
 import { openLocalState } from '../wiring/world.ts'
 import { openRunHistory, type RunHistoryWatch } from './team-history.ts'
 
@@ -42,4 +43,5 @@ export const openDiagnosisPorts = (invocation: Invocation, runs?: RunHistoryWatc
       ? runs.read()
       : openRunHistory(cluster ? withClusterName(invocation, cluster) : invocation, { quick: true }),
   readHealthyAt: async (target) => readHealthyAt((await openLocalState(invocation.env)).store, target),
+  findLastLocation: (...request) => findLastLocation(invocation, ...request),
 })

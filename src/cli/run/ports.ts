@@ -12,7 +12,7 @@ import { printWrapped } from '../output/text.ts'
 import { refineSelection } from '../terminal.ts'
 import { chooseStoreByLocation } from '../wiring/backup-store.ts'
 import { withClusterName } from '../wiring/cluster-names.ts'
-import { findLastLocation, findStopEvidence } from '../wiring/sightings.ts'
+import { findStopEvidence } from '../wiring/sightings.ts'
 import { openLocalState, openWorld } from '../wiring/world.ts'
 import { parseForcedGuards, parseGrants } from './approval.ts'
 import { openDiagnosisPorts } from './diagnosis-ports.ts'
@@ -50,7 +50,6 @@ const buildPorts = (invocation: Invocation, settings: SessionSettings, localStat
     openHistory: async (world) =>
       (await openRunHistory(invocation, { also: findTeamOfRun(invocation, world, undefined, () => {}) })).store,
     findStopEvidence: (...request) => findStopEvidence(invocation, ...request),
-    findLastLocation: (...request) => findLastLocation(invocation, ...request),
     noteTopicRestore: (world, where, loaded) => {
       const target = toResetTarget({ invocation, world, chosen: chooseStoreByLocation(invocation, where) })
       return tryNoteLosses({ ...target, loaded }, 'restore')

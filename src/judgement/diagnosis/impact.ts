@@ -5,6 +5,7 @@ import { groupBy } from '../../collections.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { claimGoodNews, describeEvidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { explainUnread, hasFacts, listAllBrokerIds, type SurveyWith } from '../../model/facts.ts'
+import { hasMoved } from '../../model/location.ts'
 import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
 import type { Diagnosis, Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
@@ -114,7 +115,7 @@ const isHarmless = ({ verdict, incidents }: DiagnosisSummary): boolean =>
   verdict === 'healthy' ||
   (verdict === 'at-risk' && incidents.every((each) => each.layer === 'quorum' && each.verdict === 'at-risk'))
 
-type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents'>
+type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents' | 'where'>
 
 /** Findings that may affect no client, because kdr cannot tell whether a client needs what has failed. */
 const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
@@ -218,6 +219,8 @@ export const computeClientImpact = (
   diagnosis: DiagnosisSummary,
   findings: readonly ClientFinding[] = [],
 ): ClientImpact => {
+  if (diagnosis.where !== undefined && hasMoved(diagnosis.where))
+    return buildUncountedImpact('unknown', 'not known: no broker runs here, but the cluster may run elsewhere')
   if (!hasFacts(survey, 'brokers')) {
     const why = survey.partitions.known ? explainUnread(survey, 'brokers').unknown : survey.partitions.why
     return buildUncountedImpact('unknown', `not known: ${why}`)

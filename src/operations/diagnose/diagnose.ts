@@ -2,6 +2,7 @@
 // that no two disagree. Only the tasks of a run call the pure `diagnoseCluster` themselves.
 import { topicGlobToRegExp } from '../../backup/topic-selection.ts'
 import { EMPTY_CLIENT_REPORT, judgeClients } from '../../judgement/diagnosis/client-findings.ts'
+import { addWhereabouts, seesNoBrokerRun } from '../../judgement/diagnosis/whereabouts.ts'
 import type { ClientView } from '../../model/client-view.ts'
 import { hasFacts } from '../../model/facts.ts'
 import { DEFAULT_IGNORED_GROUPS, OUTSIDE_LOG_WINDOW_MS } from '../../model/group-progress.ts'
@@ -44,6 +45,13 @@ const readStore = (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Sur
   return compare(mayNeedRepair ? BRIEF_STORE_TIMEOUT_MS : undefined)
 }
 
+/** Only the records of this machine are read, because the store must not delay the diagnosis of an outage. */
+const locateCluster = async (world: World, ports: DiagnosisPorts, survey: Survey, diagnosis: Diagnosis) => {
+  if (world.location === undefined || !seesNoBrokerRun(survey)) return diagnosis
+  const lastSeen = (await ports.findLastLocation(world, { backup: null })) ?? null
+  return addWhereabouts(diagnosis, survey, { looked: world.location, lastSeen })
+}
+
 const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts, survey: Survey) => {
   const { world } = request
   const first = diagnoseCluster(survey)
@@ -59,7 +67,7 @@ const diagnoseServers = async (request: DiagnosisRequest, ports: DiagnosisPorts,
     judged.verdict === 'unknown' && problem?.exit === 'usage' && !survey.clusterId.known
       ? { ...judged, brokers: [], because: problem.message, instead: problem.hint ?? judged.instead }
       : judged
-  return { survey, store, trimmed, diagnosis }
+  return { survey, store, trimmed, diagnosis: await locateCluster(world, ports, survey, diagnosis) }
 }
 
 /** Reads the state of the consumer groups and other clients, while the survey and the diagnosis are under way. */

@@ -13,6 +13,7 @@ import {
 } from '../../../config/templates.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { advise, kdr } from '../../../model/advice.ts'
+import { getLocationAddress } from '../../../model/location.ts'
 import { plural } from '../../../units.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { type DiscoveredCluster, discoverUnnamedClusters } from '../../wiring/cluster-discovery.ts'
@@ -51,11 +52,20 @@ const configExistsError = (path: string): KdrError =>
 const toConfigPlatforms = ({ what, platform }: DiscoveredCluster): readonly DiscoveredPlatform[] =>
   platform.kind === 'kubernetes' || platform.kind === 'docker' ? [{ what, platform }] : []
 
-/** Names the current Docker context, so that a later switch does not move the cluster. DOCKER_HOST has no context. */
-const pinDockerContext = async (cluster: DiscoveredCluster, env: Invocation['env']): Promise<DiscoveredCluster> => {
+/**
+ * Names the current Docker context, or else the engine's address, so that another shell finds the same cluster. The
+ * context `default` would not do, because it follows DOCKER_HOST.
+ */
+const pinDockerEngine = async (cluster: DiscoveredCluster, env: Invocation['env']): Promise<DiscoveredCluster> => {
   const { platform } = cluster
-  if (platform.kind !== 'docker' || env['DOCKER_HOST']) return cluster
-  return { ...cluster, platform: { ...platform, context: (await locatePlatform(platform, env))?.context ?? 'default' } }
+  if (platform.kind !== 'docker') return cluster
+  const location = await locatePlatform(platform, env)
+  if (location === undefined) return cluster
+  const { context } = location
+  return {
+    ...cluster,
+    platform: { ...platform, context, host: context === null ? getLocationAddress(location) : null },
+  }
 }
 
 /** Returns the text of the file, and the clusters that kdr has found for it. */
@@ -76,7 +86,7 @@ const buildConfigFile = async (invocation: InvocationOf<typeof spec>) => {
   if (bootstrap.length > 0) return { text: renderBootstrapConfig(globals.cluster ?? 'kafka', kafka), found: [] }
 
   const discovered = await discoverUnnamedClusters(invocation, await openLabLookup(env))
-  const found = (await Promise.all(discovered.map((each) => pinDockerContext(each, env)))).flatMap(toConfigPlatforms)
+  const found = (await Promise.all(discovered.map((each) => pinDockerEngine(each, env)))).flatMap(toConfigPlatforms)
   if (commandConfig !== undefined && found.length !== 1)
     throw usageError(
       `${commandConfig} has no bootstrap.servers, and kdr found ${plural(found.length, 'cluster')} that it may belong to`,

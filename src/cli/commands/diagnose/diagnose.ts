@@ -108,6 +108,7 @@ export const toDiagnosisJson = (view: DiagnosisView): unknown => {
     cluster,
     clusterId: valueForDisplay(survey.clusterId, null),
     platform: survey.target.platform,
+    where: diagnosis.where ?? null,
     verdict,
     brokers,
     because,

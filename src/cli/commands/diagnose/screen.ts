@@ -4,6 +4,7 @@
 
 import { compact, sumBy } from '../../../collections.ts'
 import { listNotChecked } from '../../../judgement/diagnosis/diagnose.ts'
+import { formatWhereabouts } from '../../../judgement/diagnosis/whereabouts.ts'
 import { describeLargestTopics, MAKE_ROOM_ADVICE } from '../../../judgement/full-disks.ts'
 import { usesKraft } from '../../../judgement/quorum/identity.ts'
 import { adviseOnUnreadStore, UNREAD_STORE_WARNING } from '../../../judgement/store-evidence.ts'
@@ -140,6 +141,7 @@ const listStoryEntries = (view: DiagnosisView, width: number, verbose: boolean):
   return compact<ScreenEntry>([
     diagnosis.storedData === 'unread' && ['Warning:', UNREAD_STORE_WARNING],
     ['Cluster:', formatClusterLabel(view, verbose ? Number.POSITIVE_INFINITY : width)],
+    diagnosis.where !== undefined && ['Where:', formatWhereabouts(diagnosis.where)],
     ['Verdict:', formatVerdict(diagnosis, survey)],
     ['', diagnosis.because],
     caveats ?? (hasImpact && ['Impact:', formatImpact(view)]),

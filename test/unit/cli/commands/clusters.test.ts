@@ -55,6 +55,7 @@ it('lists each cluster once after kdr config init has written the discovered clu
     code: 0,
     out: expect.stringContaining('events, streams'),
   })
+  expect(readFileSync(path, 'utf8')).toContain(`\n        host: ${around.env['DOCKER_HOST']}\n`)
   expect(await list('--config', path)).toEqual([
     { ...EVENTS, name: 'events', source: 'configuration', flags: ['--cluster', 'events', '--config', path] },
     { ...STREAMS, source: 'configuration', flags: ['--cluster', 'streams', '--config', path] },

@@ -2,7 +2,8 @@
 //
 // 1. Run the guards on a fresh survey. A refusal stops the step, unless the operator has forced that guard.
 // 2. Show the preview, and ask at the gate.
-// 3. Let the step find its target again, and run the guards again, because time has passed during the question.
+// 3. If the step starts a node, wait for stale DNS answers to expire (stale-dns.ts). Then let the step find its target
+//    again, and run the guards again, because time has passed.
 // 4. If the target or the possible loss has changed, start over. An approval is valid only for the facts that it was
 //    given for.
 import { compact, joinTruncated, omitUndefined, unique } from '../collections.ts'
@@ -31,6 +32,7 @@ import { isSameTarget } from './journal-values.ts'
 import { addLossWarning } from './loss-warning.ts'
 import { RunHalt, StepFailure } from './outcome.ts'
 import { buildPreview, buildWarnedPreview } from './preview.ts'
+import { waitForStaleDns } from './stale-dns.ts'
 import {
   EFFECTS,
   type Effect,
@@ -390,7 +392,8 @@ export const approveStep = async (
       if (!(await askForConfirmation(context, step, change))) return undefined
     } else if (!(await askAtGate(context, step, change))) return skipDeclinedStep(context, step, key, preview)
 
-    const fresh = await resolveAgain()
+    let fresh = await resolveAgain()
+    if (fresh !== undefined && (await waitForStaleDns(context, step, fresh.value))) fresh = await resolveAgain()
     if (fresh === undefined) return undefined
     if (isSameTarget(fresh.value, target)) {
       const forcedAgain = await runGuardsWithRetry(context, step, key, target, resolveAgain)

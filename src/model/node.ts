@@ -344,6 +344,9 @@ export interface SavedNode {
   readonly settings: NodeSettings
 }
 
+/** How long Java caches DNS answers by default (networkaddress.cache.ttl). */
+export const JAVA_DNS_TTL_MS: Millis = 30_000
+
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
   readonly name: string
@@ -387,7 +390,7 @@ export interface ClusterNode {
   /** Client listeners as `host:port`, as clients inside the platform use them. */
   readonly addresses: readonly string[]
   /**
-   * How long other nodes may still expect a different broker at the address that this stopped node would get if it
+   * How long other nodes may still expect a different node at the address that this stopped node would get if it
    * started now. It is omitted if there is no such conflict.
    */
   readonly addressTaken?: Millis

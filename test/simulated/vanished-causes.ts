@@ -8,6 +8,7 @@ import {
   killSimNode,
   pauseSimNode,
   renewSimSession,
+  startSimNode,
   updateStatefulSet,
 } from '../../src/adapters/simulated/lifecycle.ts'
 import { createSimSchemasTopic, listSimRegistries } from '../../src/adapters/simulated/registry.ts'
@@ -28,6 +29,7 @@ import { composeRun, openSimulation } from './harness.ts'
 import { withoutPods } from './operator.ts'
 import { exportManifestFile, openWithSchemas, recreateSimSchemasTopic } from './registry-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
+import { openSwappedControllers } from './swapped-controllers.ts'
 import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 export interface CurableIncident {
@@ -388,6 +390,18 @@ const QUORUM_CAUSES: readonly VanishingCause[] = [
     name: 'a frozen controller continues',
     steps: ['stop-member'],
     open: () => openFrozenNode('ctl1', { scenario: quorumRunbook }, { mode: 'kraft' }),
+  },
+  {
+    name: 'brokers that took a follower for the leader find the leader',
+    steps: ['stop-follower', 'start-follower'],
+    open: async () => {
+      const simulation = await openSwappedControllers()
+      return toIncident(simulation, { scenario: quorumRunbook }, () => {
+        for (const broker of simulation.state.brokers) broker.wrongConnection = undefined
+        for (const node of simulation.state.ensemble.nodes)
+          if (node.state === 'stopped') startSimNode(simulation.state, node)
+      })
+    },
   },
   {
     name: 'the damaged files of a crashing controller are repaired',

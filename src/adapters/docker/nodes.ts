@@ -6,6 +6,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import {
   type ClusterNode,
   collectVariableSettings,
+  JAVA_DNS_TTL_MS,
   type ManagingTool,
   type NodeExitStatus,
   type NodePrecautions,
@@ -42,9 +43,6 @@ import { formatDockerPrefix } from './endpoint.ts'
 import { findPreviousExit } from './logs.ts'
 import type { ComposeSnapshot } from './volumes.ts'
 
-/** How long Java caches DNS answers by default (networkaddress.cache.ttl). */
-const JAVA_DNS_TTL_MS: Millis = seconds(30)
-
 /**
  * Returns whether the container's IP address never changes: the Compose file sets it, or it uses the host's network.
  */
@@ -58,8 +56,8 @@ const hasFixedAddress = ({ inspected }: DockerContainer): boolean =>
  * Returns how long kdr should postpone the start of this container, so that no node confuses it with another.
  *
  * Docker gives a starting container the first free IP address of its network, and Java caches DNS answers for 30 s. So
- * a broker that starts soon after others have stopped can get the address of one of them. A controller that looks for
- * the other broker then reaches the wrong one and stays connected to it, and the right one never joins.
+ * a node that starts soon after others have stopped can get the address of one of them. A peer that looks for the other
+ * node then reaches the wrong one and stays connected to it.
  */
 export const computeStaleDnsWindow = (
   container: DockerContainer,
@@ -72,13 +70,12 @@ export const computeStaleDnsWindow = (
     (other) => other.id !== container.id && listContainerNetworks(other).some((name) => networks.includes(name)),
   )
   const stoppedAt = container.finishedAt
+  const startedLater = others.filter(({ startedAt }) => stoppedAt !== null && (startedAt ?? 0) > stoppedAt)
   const freedAt = [
     // This container may get the address of a stopped one.
     ...others.filter((other) => !hasProcess(other)).map(({ finishedAt }) => finishedAt),
-    // A container that started later may have got the address of this one.
-    ...(stoppedAt !== null && others.some(({ startedAt }) => startedAt !== null && startedAt > stoppedAt)
-      ? [stoppedAt]
-      : []),
+    // A container that started later may have got the address of this one, and left its own for it.
+    ...startedLater.flatMap(({ finishedAt }) => [stoppedAt, finishedAt]),
   ]
   const remaining = freedAt.map((end) => (end === null ? 0 : end + JAVA_DNS_TTL_MS - now))
 
@@ -272,9 +269,7 @@ const readStaleDnsWindow = async (
   container: DockerContainer,
   signal: AbortSignal,
 ): Promise<Millis> =>
-  hasProcess(container) || !container.roles.includes('broker')
-    ? 0
-    : computeStaleDnsWindow(container, containers, await engine.now(signal))
+  hasProcess(container) ? 0 : computeStaleDnsWindow(container, containers, await engine.now(signal))
 
 const readContainerNode = async (
   snapshot: ComposeSnapshot,

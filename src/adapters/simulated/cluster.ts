@@ -189,6 +189,8 @@ export class SimCluster {
    * (`deadlocked`).
    */
   controllerStall: 'fenced' | 'deadlocked' | null = null
+  /** Whether a node that starts gets any free IP address, as a Docker container does. */
+  reusesAddresses = false
   /** Brokers in controlled shutdown: they get no leadership. */
   readonly leaving = new Set<number>()
   /** Replicas that are catching up, by `broker/topic id/partition`. */

@@ -3,6 +3,7 @@
 //
 // A `Known` answer names its source, which the code calls `by`. `call` and its variants (port-calls.ts) run one request
 // of kdr, under a name by which a test can make it hang. `record` notes a change that kdr has made, for tests to check.
+
 import { compact, pick } from '../../collections.ts'
 import type { ErrorCode } from '../../error-codes.ts'
 import { KdrError } from '../../errors.ts'
@@ -39,6 +40,7 @@ import type {
   QuorumState,
   TopicPartition,
 } from '../../ports/kafka.ts'
+import { reachesLeader } from './addresses.ts'
 import type { SimCluster } from './cluster.ts'
 import {
   appendToLeader,
@@ -192,7 +194,7 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   const fetching =
     emptied || cluster.time.now() < electedAt + FIRST_FETCH_DELAY_MS
       ? []
-      : cluster.brokers.filter(({ state, combined }) => state === 'running' && !combined)
+      : cluster.brokers.filter((node) => node.state === 'running' && !node.combined && reachesLeader(cluster, node))
   const observers = fetching.map(({ id }) => ({ id, logEndOffset: end, lastFetchAgo: 0, lastCaughtUpAgo: 0 }))
   return { leaderId: leader, leaderEpoch: epoch, highWatermark: end - 1n, voters, observers }
 }

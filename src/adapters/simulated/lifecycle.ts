@@ -7,6 +7,7 @@ import { KdrError } from '../../errors.ts'
 import { parsePodOrdinal } from '../../model/node.ts'
 import type { WorkloadWriter } from '../../ports/platform.ts'
 import type { Instant } from '../../units.ts'
+import { takeFreeAddress } from './addresses.ts'
 import { SIM_SESSION_TIMEOUT_MS, type SimCluster, type SimRegistration } from './cluster.ts'
 import { moveLeadershipAway, reconcileCluster, removeFromElr } from './controller.ts'
 import {
@@ -71,6 +72,7 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   node.startedAt = cluster.now
   node.state = 'running'
   node.claimed = true
+  takeFreeAddress(cluster, node)
   node.secondLogDir.offline = node.secondLogDir.broken
   node.previousLog = node.log
   node.log = []
@@ -258,6 +260,8 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   node.voting = false
   node.refusing = undefined
   node.startedAt = null
+  node.stoppedAt = cluster.now
+  node.wrongConnection = undefined
   node.boot += 1
   node.lastExit = lastExit
 

@@ -25,6 +25,7 @@ import {
   type PlatformWriter,
 } from '../../ports/platform.ts'
 import { formatDuration } from '../../units.ts'
+import { describeAddressReuse } from './addresses.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
 import { createSimRebuildReader, createSimRebuildWriter } from './deployment.ts'
@@ -125,6 +126,7 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   disruption: known(null, SIM_PLATFORM_SOURCE),
   workload: known(toWorkload(cluster.findStatefulSet(node)), SIM_PLATFORM_SOURCE),
   addresses: [node.address],
+  ...describeAddressReuse(cluster, node),
   volumes: applyFreeSpace(cluster, node, listSimVolumes(cluster, life, node)),
   configured: cluster.hooks.showsFiles
     ? known({ ...cluster.hooks.files, ...cluster.hooks.nodeFiles[node.name] }, SIM_PLATFORM_SOURCE)

@@ -163,6 +163,15 @@ export interface SimNode {
   isDiskStalled?: boolean
   /** Whether the network drops kdr's packets to this broker. The other nodes and the clients reach it. */
   isHiddenFromKdr?: boolean
+  /** Whether the KRaft broker reaches no controller. Nothing else is simulated: it stays registered. */
+  isCutOffFromControllers?: boolean
+  /**
+   * Set if the KRaft broker is connected to the process `uid` of one controller, but takes it for the controller `meant`.
+   * While that one leads, the broker fetches no metadata.
+   */
+  wrongConnection?: { readonly uid: string | null; readonly meant: number } | undefined
+  /** When the node's last process ended. */
+  stoppedAt?: Instant
   /** When the node's machine was last booted. If it is omitted, the cluster's `poweredSince` holds. */
   poweredSince?: Instant
   /** Whether the broker's id is lost, so that neither its settings nor its disk show it. */

@@ -172,7 +172,15 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
     begun: stopNodes,
   }),
   ...forTasks(
-    ['stop-member', 'stop-foreign-member', 'stop-empty-member', 'stop-controllers', 'stop-broker', 'stop-sets'],
+    [
+      'stop-member',
+      'stop-follower',
+      'stop-foreign-member',
+      'stop-empty-member',
+      'stop-controllers',
+      'stop-broker',
+      'stop-sets',
+    ],
     {
       begun: stopNodes,
     },
@@ -184,6 +192,7 @@ export const TEMPORARY_TASKS: Readonly<Record<string, TaskRules>> = {
       'abandon-start-node',
       'start-member',
       'start-member-again',
+      'start-follower',
       'start-controllers',
     ],
     {

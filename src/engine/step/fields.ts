@@ -237,8 +237,10 @@ export interface NodeEffect<T> {
   readonly undo?: Step
   /** Risks that the question adds to the preview. They come from the survey, and so are no part of the target. */
   readonly warnings?: (now: Survey, target: T) => readonly string[]
-  /** The node that the step starts. The intent has its name. */
+  /** The node that the step starts. The intent has its name, and the engine first waits for stale DNS answers. */
   readonly startsNode?: (target: T) => string
+  /** The nodes of a step that starts several at once. The engine waits in the same way. */
+  readonly startsTogether?: (target: T) => readonly string[]
   /**
    * The name of a quorum node that must run before the run starts any broker. If the step fails, the journal names it.
    */

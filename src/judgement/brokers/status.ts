@@ -148,7 +148,7 @@ const describePlatformCause = (node: ClusterNode | undefined): string => {
   return cause === undefined ? '' : `: ${cause}`
 }
 
-const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
+export const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
   node.startedAt.known && node.startedAt.value !== null ? survey.takenAt - node.startedAt.value : null
 
 const explainMissingMetadata = ({ cutOffFromController: controller }: SurveyedBroker): string =>

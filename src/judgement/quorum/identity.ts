@@ -31,8 +31,8 @@ export const listServingBrokers = ({ brokers }: SurveyWith<'brokers'>): readonly
     .map(({ id }) => id)
 
 /**
- * Lists the serving brokers that kdr has not seen fetch the metadata log from its leader. The list is empty with
- * ZooKeeper, where a registration is proof enough.
+ * Lists the serving brokers that kdr has not seen fetch the metadata log from its leader, also if the leader has not
+ * answered. The list is empty with ZooKeeper, where a registration is proof enough.
  */
 const listDetachedBrokers = (now: SurveyWith<'brokers'>): readonly number[] => {
   const view = getKraftView(now)
@@ -104,8 +104,8 @@ export const findMetadataDoubt = (now: SurveyWith<'brokers'>): MetadataDoubt | n
   const detached = listDetachedBrokers(now)
   if (detached.length > 0)
     return {
-      because: `whether the controllers know ${nameBrokers(detached)}: it serves, but does not fetch from their leader`,
-      advice: adviseOnDetachedBrokers(),
+      because: `whether the controllers know ${nameBrokers(detached)}: ${detached.length === 1 ? 'it serves, but does' : 'they serve, but do'} not fetch from their leader`,
+      advice: adviseOnDetachedBrokers(now, detached),
       mayLackTopics: false,
     }
   const trace = (hasFacts(now, 'members') ? findLostTopicsSign(now) : null) ?? findOrphanedFolders(now)

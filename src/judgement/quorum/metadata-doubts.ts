@@ -2,11 +2,23 @@
 // `kdr doctor` would find nothing: each doubt says how to settle it. identity.ts finds the signs.
 
 import { advise, kdr, kdrNext, type Message } from '../../model/advice.ts'
+import type { Survey } from '../../model/survey.ts'
+import { joinTruncatedNames } from '../findings.ts'
+import { listSuspectFollowers } from './address-swap.ts'
+import { adviseOnPathToLeader, findWrongQuorumAddress } from './detached-brokers.ts'
+
+/** Names the likely causes for which these brokers do not fetch from the controllers' leader, each with its cure. */
+export const listCuresForDetachedBrokers = (now: Survey, brokers: readonly number[]): string => {
+  const followers = listSuspectFollowers(now, brokers)
+  const swap = `restart ${joinTruncatedNames(followers)}, one at a time: a follower may have got the leader's old IP address`
+  const path = adviseOnPathToLeader(now, brokers)
+  return findWrongQuorumAddress(now, brokers) ?? (followers.length === 0 ? path : `${swap}. Otherwise ${path}`)
+}
 
 /** Advises on brokers that serve, but do not fetch the metadata log from the controllers' leader. */
-export const adviseOnDetachedBrokers = (): Message =>
+export const adviseOnDetachedBrokers = (now: Survey, brokers: readonly number[]): Message =>
   advise`restart no broker. After an election, brokers need some seconds to find the leader: run ${kdrNext('diagnose')} again.
-    If this stays, check the network from the brokers to the controllers, and controller.quorum.* on the brokers`
+    If this stays, ${listCuresForDetachedBrokers(now, brokers)}`
 
 const DELETED_ON_PURPOSE =
   'If these topics were deleted or restored on purpose, move their folders out of the log directories'

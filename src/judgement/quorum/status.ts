@@ -30,7 +30,7 @@ import {
   unknownCheck,
 } from '../findings.ts'
 import { findUnreadWorkload, getZooKeeperView } from '../survey-views.ts'
-import { getStartPriority } from './address-swap.ts'
+import { describeControllerSwap, findLastingControllerSwap, getStartPriority } from './address-swap.ts'
 import { describeExpiredControllers } from './expired.ts'
 import {
   explainForgetfulQuorum,
@@ -453,9 +453,11 @@ export const classifyQuorumFailure = (now: Survey, hasMetadataCopy = false): Ste
   }
 
   // With ZooKeeper, the controller may still be registered but no longer act, although every server works.
-  const stalledController = getZooKeeperView(now)?.stalled
-  if (broken.length === 0 && stalledController !== undefined)
-    return { target: { kind: quorum.kind, case: QUORUM_CASES.nodeDown, because: stalledController.because, broken } }
+  // With KRaft, brokers may take a follower for the leader.
+  const swap = findLastingControllerSwap(now)
+  const hiddenFault = getZooKeeperView(now)?.stalled?.because ?? (swap && describeControllerSwap(swap))
+  if (broken.length === 0 && hiddenFault !== null)
+    return { target: { kind: quorum.kind, case: QUORUM_CASES.nodeDown, because: hiddenFault, broken } }
   if (broken.length === 0) return explainNoBrokenNode(now, quorum)
   if (broken.every(({ serves }) => serves === null))
     return {

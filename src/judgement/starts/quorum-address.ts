@@ -5,6 +5,7 @@ import { nameBrokers } from '../../model/broker-names.ts'
 import { parseZooKeeperConnect } from '../../model/formats/zookeeper-data.ts'
 import { isKnownAs, valueForDisplay, valueOrSafeChoice } from '../../model/known.ts'
 import { type ClusterNode, isNodeDown } from '../../model/node.ts'
+import { isFollowingLeader } from '../../model/quorum.ts'
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { getBrokerStatus, hasQuorum, isBrokerUp } from '../brokers/status.ts'
 import { joinTruncated, joinTruncatedNames } from '../findings.ts'
@@ -34,6 +35,9 @@ const getQuorumSetting = ({ configured, zookeeperConnect }: ClusterNode): Quorum
   if (voters) return toSetting(`${VOTERS_KEY}=${voters}`, voters)
   return bootstrap ? toSetting(`no ${VOTERS_KEY}, but ${BOOTSTRAP_KEY}=${bootstrap}`, bootstrap) : null
 }
+
+/** Returns that setting as an operator finds it in the node's file, or null. */
+export const formatQuorumSetting = (node: ClusterNode): string | null => getQuorumSetting(node)?.text ?? null
 
 const listAddresses = (node: ClusterNode): readonly string[] =>
   (getQuorumSetting(node)?.entries ?? []).map((entry) => entry.replace(/^\d+@/, ''))
@@ -145,9 +149,11 @@ export const adviseOnQuorumSettings = (nodes: readonly ClusterNode[]): string =>
 export const adviseOnUnreachedQuorum = (now: Survey, broker: ClusterNode) => {
   const isZooKeeper = getZooKeeperView(now) !== null
   const nodes = valueForDisplay(now.members, []).filter((node) => !isNodeDown(node))
+  // A KRaft broker that has lost its quorum may still look up.
+  const view = getKraftView(now)
+  const works = (id: number) => isBrokerUp(now, id) && (view?.observers === undefined || isFollowingLeader(view, id))
   const working = nodes.filter(
-    ({ name, roles }) =>
-      roles.includes('controller') || listBrokersOnNodes(now, [name]).some((id) => isBrokerUp(now, id)),
+    ({ name, roles }) => roles.includes('controller') || listBrokersOnNodes(now, [name]).some(works),
   )
   const used = unique(working.flatMap(listAddresses))
   const servers = nodes.filter(({ roles }) => roles.join() === (isZooKeeper ? 'zookeeper' : 'controller'))

@@ -30,6 +30,8 @@ import {
   NO_STOP_WITHOUT_CONTROLLER,
 } from '../../judgement/diagnosis/warnings.ts'
 import { joinTruncated, joinTruncatedIds, joinTruncatedNames } from '../../judgement/findings.ts'
+import { describeControllerSwap, findLastingControllerSwap } from '../../judgement/quorum/address-swap.ts'
+import { describeAwayBrokers, listBrokersAwayFromLeader } from '../../judgement/quorum/detached-brokers.ts'
 import {
   explainForgetfulQuorum,
   findMetadataDoubt,
@@ -44,7 +46,7 @@ import { adviseOnDetachedBrokers } from '../../judgement/quorum/metadata-doubts.
 import { findMissingSnapshots } from '../../judgement/quorum/missing-snapshots.ts'
 import { findQuorumRefusal } from '../../judgement/quorum/repairs.ts'
 import { classifyQuorumFailure, getQuorumRole } from '../../judgement/quorum/status.ts'
-import { describeLoggedDamage, findLoggedDamage, getZooKeeperView } from '../../judgement/survey-views.ts'
+import { describeLoggedDamage, findLoggedDamage, getKraftView, getZooKeeperView } from '../../judgement/survey-views.ts'
 import { advise, kdr } from '../../model/advice.ts'
 import { METADATA_LOG_DIR } from '../../model/disks.ts'
 import { hasFacts, listNodesWithRole } from '../../model/facts.ts'
@@ -103,7 +105,9 @@ const clusterIdChangedRule: DiagnosisRule = {
       // No broker is up to report the current cluster.id, so nothing contradicts the disks.
       if (!anyUp && idsOnDisks.length > 0 && areAllDown(status))
         return ruleExcluded(verdict, 'no broker is up with another cluster.id than the disks', survey.members.by)
-      return ruleUnknown(`the current cluster.id: ${current.why}`)
+      const away = listBrokersAwayFromLeader(survey)
+      if (away.length === 0) return ruleUnknown(`the current cluster.id: ${current.why}`)
+      return ruleInDoubt(`the current cluster.id: ${describeAwayBrokers(away)}`, adviseOnDetachedBrokers(survey, away))
     }
 
     const [onDisk] = idsOnDisks
@@ -153,9 +157,9 @@ const metadataLostRule: DiagnosisRule = {
       return ruleMatches('zookeeper', `${whyRebuild}; ${BROKER_COPY_NOTE}`, survey.coordination.by)
 
     const whyUnproven = findUnfollowedQuorum(survey)
-    return whyUnproven === null
-      ? RULE_NOT_APPLICABLE
-      : ruleInDoubt(`whether the controllers know this cluster: ${whyUnproven}`, adviseOnDetachedBrokers())
+    if (whyUnproven === null || findLastingControllerSwap(survey) !== null) return RULE_NOT_APPLICABLE
+    const advice = adviseOnDetachedBrokers(survey, getKraftView(survey)?.detached ?? [])
+    return ruleInDoubt(`whether the controllers know this cluster: ${whyUnproven}`, advice)
   },
 }
 
@@ -280,6 +284,19 @@ const stalledControllerRule: DiagnosisRule = {
   },
 }
 
+/** Matches if brokers do not follow the leader of the controllers, and a restart of its followers may end that. */
+const controllerSwapRule: DiagnosisRule = {
+  layer: 'quorum',
+  verdict: 'zookeeper',
+  doNot: [],
+  evaluate: ({ survey }) => {
+    const swap = findLastingControllerSwap(survey)
+    return swap === null
+      ? RULE_NOT_APPLICABLE
+      : ruleMatches('zookeeper', describeControllerSwap(swap), survey.coordination.by)
+  },
+}
+
 /** Matches if there is a quorum, but one of its nodes is down. That node must be repaired before any other restart. */
 const quorumNodeDownRule: DiagnosisRule = {
   layer: 'quorum',
@@ -396,6 +413,7 @@ export const zookeeperScenario: Scenario = {
       leaderlessQuorumRule,
       quorumLostRule,
       stalledControllerRule,
+      controllerSwapRule,
       quorumNodeDownRule,
       brokerDetachedRule,
     ],

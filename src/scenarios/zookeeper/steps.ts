@@ -24,7 +24,12 @@ export const QUORUM_STEPS = [
     t.makeRoom,
     t.copyReplicas,
   ]),
-  step('repair-quorum', 'Repair the quorum', RESTORE, (t) => [t.repairByCase, t.repairExitedNodes, t.replaceVoters]),
+  step('repair-quorum', 'Repair the quorum', RESTORE, (t) => [
+    t.repairByCase,
+    t.repairExitedNodes,
+    t.replaceVoters,
+    t.restartFollowers,
+  ]),
   step('wait-for-quorum', 'Wait until the quorum is in sync', RESTORE, (t) => [t.waitForQuorum]),
   step('reconnect-brokers', 'Let the brokers register again', BROKERS, (t) => [
     t.checkClusterId,

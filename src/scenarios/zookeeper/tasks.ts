@@ -34,6 +34,7 @@ import { identifyFailedQuorum } from '../../steps/quorum/failed-quorum.ts'
 import { rebuildKraftQuorum } from '../../steps/quorum/rebuild-quorum.ts'
 import { waitForQuorum } from '../../steps/quorum/repair-node.ts'
 import { replaceStalledController } from '../../steps/quorum/replace-controller.ts'
+import { restartSwappedFollowers } from '../../steps/quorum/restart-followers.ts'
 import { compareSnapshotWithDisks } from '../../steps/quorum/snapshot.ts'
 import { confirmFailedQuorum } from '../../steps/quorum/stopped-nodes.ts'
 import { repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
@@ -71,6 +72,7 @@ export const wireQuorum = (options: RecoveryOptions, sources: ScenarioSources) =
     repairByCase: { ...decisions.repairByCase, watch: QUORUM_DEAD_END_WATCH },
     repairExitedNodes: { ...repairExitedNodes(inputs), watch: QUORUM_DEAD_END_WATCH },
     replaceVoters: replaceVotersOfLostDisks(inputs),
+    restartFollowers: restartSwappedFollowers(inputs),
 
     ...watchNodes(watchedNodes, {
       waitForQuorum: waitForQuorum(inputs),

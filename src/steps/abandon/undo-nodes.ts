@@ -52,6 +52,7 @@ type RestartedRole = 'broker' | 'quorum' | 'registry'
 const RESTARTING_TASKS: Readonly<Record<string, RestartedRole>> = {
   'stop-remains': 'broker',
   'stop-member': 'quorum',
+  'stop-follower': 'quorum',
   'restart-registry': 'registry',
   'restart-for-import': 'registry',
   'start-registry': 'registry',

@@ -26,14 +26,14 @@ import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import { usesKraft } from '../../judgement/quorum/identity.ts'
 import { isWaitingFor } from '../../judgement/survey-views.ts'
 import { findUnread } from '../../judgement/unread-facts.ts'
-import { advise, kdr } from '../../model/advice.ts'
+import { kdr } from '../../model/advice.ts'
 import { BLANK_DISK_GUARD, MAJORITY_GUARD, MIN_ISR_GUARD } from '../../model/guards.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, mayStillCome } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectBroker, projectBrokerDown } from '../../survey/projection.ts'
-import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
 import {
   buildStopStep,
   getNodeState,
@@ -312,17 +312,7 @@ export const waitForRegistrationExpiry = ({ from: failedBroker }: FailedBrokerIn
       commands: [commands.kafka('kafka-broker-api-versions', [])],
     }),
     expect: (now, { broker }) => projectBrokerDown(now, broker),
-    done: (now, { broker }) => {
-      const progress = checkRegistrationGone(now, broker)
-      // Also wait while other nodes may still expect another broker at the address that this node would get.
-      const addressWait = findNodeByName(now, failedBroker.value().member)?.addressTaken
-      if (progress.state !== 'done' || addressWait === undefined) return progress
-      return {
-        state: 'under-way',
-        detail: advise`${progress.detail}; for ${formatDuration(addressWait)},
-            Kafka may still take it for another broker that had its address`,
-      }
-    },
+    done: (now, { broker }) => checkRegistrationGone(now, broker),
   })
 
 export const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {

@@ -4,7 +4,7 @@
 //
 // `disks` has what the run has read of the replicas on the brokers' disks (see partitions/replica-disks.ts).
 
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { doneWith } from '../../engine/step/facts.ts'
 import {
   type Decision,
@@ -30,8 +30,15 @@ import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { listMissingRecordsAtStart } from '../../judgement/loss/missing-records.ts'
 import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
+import {
+  describeAwayBrokers,
+  findWrongQuorumAddress,
+  listBrokersAwayFromLeader,
+} from '../../judgement/quorum/detached-brokers.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
+import { listCuresForDetachedBrokers } from '../../judgement/quorum/metadata-doubts.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
+import { getKraftView } from '../../judgement/survey-views.ts'
 import { advise, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
@@ -42,7 +49,7 @@ import {
   listUnmatchedBrokerNodes,
   type SurveyWith,
 } from '../../model/facts.ts'
-import { isKnownFalse, known } from '../../model/known.ts'
+import { isDenied, isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
@@ -73,8 +80,61 @@ import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
 import { recordCutOffBrokers, surveyUntil } from '../polling.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
+interface BrokerWait {
+  readonly since: Instant
+  /** How long kdr waits for the brokers, which is long enough for their old sessions to end. */
+  readonly session: Millis
+}
+
+const beginBrokerWait = (now: Survey): BrokerWait => ({ since: now.takenAt, session: computeSessionExpiryWait(now) })
+
+/**
+ * Returns the progress of a wait for running brokers that have not found the KRaft controllers. The wait fails after
+ * `session`: these brokers would give the later steps old metadata or none, and the canary no leaders.
+ */
+const awaitBrokersOrFail = (
+  now: Survey,
+  wait: BrokerWait,
+  brokers: readonly number[],
+  detail: string,
+): StepProgress => {
+  if (now.takenAt - wait.since < wait.session) return { state: 'under-way', detail }
+  const why = `the quorum has been back for ${formatDuration(wait.session)}, and ${detail}`
+  // The cures are part of the reason, because the ending shows no repair if the diagnosis leads to another recovery.
+  const fatalReason = `${why}. To repair that, ${listCuresForDetachedBrokers(now, brokers)}`
+  return {
+    state: 'under-way',
+    detail,
+    fatalReason,
+    repair: 'repair the connection from the brokers to the controllers',
+  }
+}
+
+/** Returns null if kdr sees no running broker that does not follow the KRaft leader. */
+const checkAwayBrokers = (now: Survey, wait: BrokerWait): StepProgress | null => {
+  const away = listBrokersAwayFromLeader(now)
+  return away.length === 0 ? null : awaitBrokersOrFail(now, wait, away, describeAwayBrokers(away))
+}
+
+/**
+ * Returns the progress while no broker reports the cluster id. A KRaft broker may fetch the metadata log, but send its
+ * heartbeats to a dead address in its settings. The controllers then fence it, and it lists no broker.
+ */
+const checkSilentBrokers = (now: Survey, wait: BrokerWait, why: string): StepProgress => {
+  if (getKraftView(now) === null || !hasQuorum(now) || !hasFacts(now, 'brokers'))
+    return { state: 'under-way', detail: why }
+  const running = listBrokersNotUp(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
+  // A broker that does not answer yet may still be catching up with a long metadata log.
+  const fenced = now.brokers.value
+    .filter(({ id, reachable }) => isKnownTrue(reachable) && getBrokerStatus(now, id).status === 'down')
+    .map(({ id }) => id)
+  if (fenced.length === 0 || running.some((id) => getBrokerStatus(now, id).status === 'starting'))
+    return { state: 'under-way', detail: compact([why, findWrongQuorumAddress(now, running)]).join('; ') }
+  return awaitBrokersOrFail(now, wait, fenced, `${nameBrokers(fenced, 'runs, but is', 'run, but are')} not registered`)
+}
+
 export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =>
-  waitFor<{ readonly clusterId: string | null }>({
+  waitFor<BrokerWait & { readonly clusterId: string | null }>({
     id: 'check-cluster-id',
     title: 'Check that the quorum still belongs to this cluster',
     why: 'Recreated metadata has another cluster.id. Brokers that join it find none of their topics there.',
@@ -84,14 +144,16 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
       const { clusterId } = failedQuorum.value()
       const now = await world.survey()
       const problem = findClusterMismatch(now, clusterId)
-      return problem === null ? { target: { clusterId } } : { blocked: problem, hint: getClusterMismatchAdvice(now) }
+      return problem === null
+        ? { target: { clusterId, ...beginBrokerWait(now) } }
+        : { blocked: problem, hint: getClusterMismatchAdvice(now) }
     },
     preview: ({ clusterId }, commands) => ({
       sentence: `check that the cluster.id is still ${clusterId ?? "the one on the brokers' disks"}`,
       commands:
         failedQuorum.value().kind === 'zookeeper' ? [commands.kafka('zookeeper-shell', ['get', '/cluster/id'])] : [],
     }),
-    done: doneWith(['members', 'coordination'], (now, { clusterId }) => {
+    done: doneWith(['members', 'coordination'], (now, { clusterId, ...wait }) => {
       const problem = findClusterMismatch(now, clusterId)
       if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
       const view = now.coordination.value
@@ -104,9 +166,9 @@ export const checkQuorumClusterId = ({ failedQuorum }: QuorumStepInputs): Step =
       const noBrokerCanAnswer =
         now.brokers.known &&
         now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
-      return noBrokerCanAnswer
-        ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
-        : { state: 'under-way', detail: now.clusterId.why }
+      if (noBrokerCanAnswer)
+        return { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
+      return checkAwayBrokers(now, wait) ?? checkSilentBrokers(now, wait, now.clusterId.why)
     }),
   })
 
@@ -117,18 +179,30 @@ const staysDown = (now: Survey, id: number): boolean => {
   return getNodeState(node) === 'stopped' && !isAutoRestarting(node)
 }
 
-interface ReregistrationTarget {
-  readonly since: Instant
-  /** How long kdr waits for the brokers, which is long enough for their old sessions to end. */
-  readonly session: Millis
+interface ReregistrationTarget extends BrokerWait {
   readonly brokers: readonly number[]
 }
 
 /**
+ * Keeps a wait open while the KRaft leader has not said which brokers follow it. If kdr's login may not ask that, the
+ * brokers' own metadata has to do.
+ */
+const checkLeaderAnswer = (now: Survey): StepProgress | null => {
+  const view = getKraftView(now)
+  if (view === null || isProjected(now) || isDenied(view.voters) || (view.voters.known && hasQuorum(now))) return null
+  const why = view.voters.known ? 'no majority has a leader' : view.voters.why
+  return { state: 'unknown', detail: `kdr cannot tell which brokers follow the leader of the controllers: ${why}` }
+}
+
+/**
  * Returns the progress of the wait. Once `session` has passed, the wait is done even if brokers are missing, because a
- * later step starts them. Only a broker whose status kdr cannot read keeps it open.
+ * later step starts them. Only a broker whose status kdr cannot read keeps it open, and one that does not follow the
+ * KRaft leader fails it.
  */
 const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): StepProgress => {
+  const open = checkAwayBrokers(now, { since, session }) ?? checkLeaderAnswer(now)
+  if (open !== null) return open
+
   // Being registered is not enough: after a broker dies, its registration lasts until its session ends.
   const notUp = brokers.filter((id) => !isBrokerUp(now, id))
   const measure = { done: brokers.length - notUp.length, total: brokers.length, unit: 'brokers' }
@@ -172,7 +246,7 @@ export const waitForReregistration = ({ failedQuorum }: QuorumStepInputs): Step 
       // while it had no pod, kdr did not know its broker id.
       const running = listAllBrokerIds(now).filter((id) => getNodeState(findBrokerNode(now, id)) === 'running')
       const brokers = unique([...failedQuorum.value().brokers, ...running])
-      return { target: { since: now.takenAt, session: computeSessionExpiryWait(now), brokers } }
+      return { target: { ...beginBrokerWait(now), brokers } }
     },
     minTimeout: ({ session }) => session + minutes(1),
     preview: ({ session, brokers }, commands) => ({

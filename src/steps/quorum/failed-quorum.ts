@@ -3,6 +3,7 @@
 
 import { type Decision, decide, type Step, type StepResolution, waitFor } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import { mayControllersSwap } from '../../judgement/quorum/address-swap.ts'
 import { listExpiredControllers } from '../../judgement/quorum/expired.ts'
 import { adviseRebuildOnNewDisks, findBrokersClusterId, usesKraft } from '../../judgement/quorum/identity.ts'
 import { hasForgottenCluster, hasSecondHistory, type NodeCopy } from '../../judgement/quorum/metadata-copies.ts'
@@ -50,6 +51,8 @@ export interface FailedQuorum {
   readonly expired: readonly string[]
   /** Every broker that should exist. */
   readonly brokers: readonly number[]
+  /** Whether a KRaft controller that starts may get the IP address of another one. */
+  readonly maySwapAddresses: boolean
 }
 
 export type QuorumStepInputs = { readonly failedQuorum: Decision<FailedQuorum>; readonly disks: ReplicaDisks }
@@ -118,6 +121,7 @@ export const resolveFailedQuorum = (
       foreign: foreign !== undefined,
       expired: listExpiredControllers(now),
       brokers: now.brokers.value.map(({ id }) => id),
+      maySwapAddresses: mayControllersSwap(now),
     },
   }
 }
@@ -180,6 +184,7 @@ export const resolveFromQuorumSurvey = <T>(
 const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
   foreign: false,
   expired: [],
+  maySwapAddresses: false,
   ...old,
   broken: (Array.isArray(broken) ? broken : []).map((node: object) => ({ combined: false, ...node })),
 })

@@ -458,6 +458,7 @@ const startRebuiltControllers = ({ disks }: QuorumStepInputs): Step => {
       commands: unique(members.map((name, at) => commands.start(name, members.slice(0, at)))),
     }),
     warnings: (now, { members }) => warnOfPodReplacement(now, members),
+    startsTogether: ({ members }) => members,
     act: async (world, { members }, signal) => {
       disks.expire(brokers)
       // Ignore `member-changed`: the node's StatefulSet may already have started it together with another node.

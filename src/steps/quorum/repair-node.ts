@@ -337,11 +337,11 @@ const describeNodeStart = (target: QuorumStartTarget) => {
 
 /**
  * Builds the step that starts a node. Use the id `start-member-again` for a second start, after the node has exited and
- * was repaired.
+ * was repaired, and `start-follower` for a controller that kdr has stopped although it worked.
  */
 export const startQuorumNode = (
   inputs: QuorumNodeInputs,
-  id: 'start-member' | 'start-member-again' = 'start-member',
+  id: 'start-member' | 'start-member-again' | 'start-follower' = 'start-member',
 ): Step => {
   /**
    * Whether this kdr process has tried to start the node. A failed start before a resume does not count, because the
@@ -365,7 +365,7 @@ export const startQuorumNode = (
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
     resolve: async (world) => {
       const resolution = await resolveFromQuorumSurvey(world, (now) =>
-        resolveNodeStart(now, inputs, world.platform.commands, id === 'start-member-again'),
+        resolveNodeStart(now, inputs, world.platform.commands, id !== 'start-member'),
       )
       if (
         'target' in resolution &&

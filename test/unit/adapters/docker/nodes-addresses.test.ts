@@ -37,6 +37,11 @@ it('kdr waits for DNS caches to expire before it restarts a container whose IP a
   )
 })
 
+it('kdr waits for DNS caches to expire before it starts a container that may get the IP address which a restarted one has just left', () => {
+  const old = container('2', [ago(900), ago(600)])
+  expect(computeStaleDnsWindow(old, [runs, old, container('3', [ago(2), ago(5)], 'running')], NOW)).toBe(25_000)
+})
+
 it('kdr starts a container without waiting for DNS caches to expire if the other containers stopped long ago or never ran', () => {
   const old = container('2', [ago(900), ago(31)])
   expect(

@@ -24,7 +24,6 @@ import {
   changeNode,
   changeVolume,
   makeHealthySurvey,
-  withDeadBroker,
   withKilledBroker,
 } from '../../../helpers/survey.ts'
 
@@ -69,17 +68,6 @@ describe('a broker that was diagnosed as hung', () => {
     })
     expect(await resolve(waitForRegistrationExpiry(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
     expect(await resolve(startFailedBroker(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
-  })
-})
-
-it('waits to start a broker until Kafka no longer assigns its address to another broker', () => {
-  const step = waitForRegistrationExpiry(from) as unknown as { done(now: Survey, target: object): object }
-  const gone = withDeadBroker(makeHealthySurvey(), 2)
-  expect(step.done(gone, { broker: 2 })).toMatchObject({ state: 'done' })
-  const taken = changeNode(gone, 'kafka2', { addressTaken: 12_000 })
-  expect(step.done(taken, { broker: 2 })).toMatchObject({
-    state: 'under-way',
-    detail: expect.stringContaining('for 12 s'),
   })
 })
 

@@ -34,6 +34,7 @@ const QUORUM: FailedQuorum = {
   clusterId: null,
   foreign: false,
   expired: [],
+  maySwapAddresses: false,
   brokers: [],
 }
 const inputs = { failedQuorum: decided(QUORUM), disks }

@@ -177,8 +177,6 @@ const drawLastCopyLoss = (random: SeededRandom): string => {
     [`raise:${first},${last}`],
     [drawFailure(first), drawFailure(second)],
   ])
-  // kdr cannot tell the newest records after a reboot from unacknowledged ones if the only other disk is an older copy.
-  if (['rollback', 'blackout'].every((action) => before.join().includes(action))) return drawLastCopyLoss(random)
   const faults = [...before, `wipe:${last} wait:${pickRandom(random, PAUSES_SECONDS)}`]
   const during = random.next() < 0.3 ? [`@${random.between(0, 8)}:killkdr`] : []
   return [...faults.flatMap((fault) => (random.next() < 0.5 ? ['save', fault] : fault)), ...during].join(' ')

@@ -36,13 +36,13 @@ import {
   joinTruncatedBy,
   listNames,
 } from '../findings.ts'
-import { hasRebooted } from '../loss/baseline.ts'
 import {
   compareOfflinePartitions,
   compareReplicas,
   describeIncompleteReplica,
   describeReplicaDamage,
   getReplicaCopy,
+  hasRebooted,
   type IncompleteReplica,
   type ReplicaComparison,
   type ReplicaFacts,

@@ -12,6 +12,7 @@ import {
   compareLogEnds,
   findCommonEndOffset,
   getLastRecordEpoch,
+  hasRebooted,
   listEmptiedCopies,
   type ReplicaComparison,
   type ReplicaCopy,
@@ -113,13 +114,6 @@ const toLogMark = (copy: ReplicaCopy, committed: number, end: number): readonly 
     },
   ]
 }
-
-/**
- * Whether the machine has booted since its broker last wrote a record. A killed process or container does not count.
- * `machineSince` is the time of the last boot.
- */
-export const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
-  machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
 
 /**
  * Whether the in-sync replicas may all have lost their page cache. That matters because Kafka acknowledges records

@@ -193,6 +193,10 @@ const wasTruncatedExternally = (longer: ReplicaCopy, shorter: ReplicaCopy): bool
   shorter.modifiedAt >
     longer.modifiedAt + (areOnOneMachine(longer, shorter) ? LOCAL_FETCH_DELAY_MS : REMOTE_FETCH_DELAY_MS)
 
+/** Whether the machine has booted since its broker last wrote a record. A killed process or container does not count. */
+export const hasRebooted = ({ machineSince, lastWriteAt }: ReplicaCopy): boolean =>
+  machineSince !== null && lastWriteAt !== null && machineSince >= lastWriteAt
+
 /**
  * Whether the broker of the second copy was only killed, while its machine kept running. That is so if the machine
  * booted before the extra records of `longer` were written. The broker then still has everything that it received, so
@@ -223,11 +227,17 @@ const mayHaveLostRecords = (longer: ReplicaCopy, shorter: ReplicaCopy): boolean 
  * Whether the records that `longer` has and `shorter` lacks were never acknowledged with acks=all. The caller must make
  * sure that `shorter` was in sync, and that unclean election was off. An unclean election leaves the same traces as a
  * clean one (PartitionChangeBuilder.electAnyLeader).
+ *
+ * Only the very last records of a broker are unacknowledged, and a reboot takes those first. So extra records that have
+ * outlasted a reboot are older, and `shorter` may lack them because its disk was restored from a snapshot.
  */
 const wasNeverCommitted = (longer: ReplicaCopy, shorter: ReplicaCopy, kraft: boolean): boolean =>
   shorter.damage === null &&
   (isDirectSuccessor(longer, shorter, kraft) ||
-    (wasKilledWithPowerOn(longer, shorter) && !mayHaveLostRecords(longer, shorter) && longer.highWatermark !== null))
+    (wasKilledWithPowerOn(longer, shorter) &&
+      !mayHaveLostRecords(longer, shorter) &&
+      longer.highWatermark !== null &&
+      !hasRebooted(longer)))
 
 // The rest of this file judges a partition that has no running in-sync replica, by the disks of all its replicas. Kafka
 // elects by the last known ISR, not by the disk, and the followers then delete what the leader lacks. So kdr finds out

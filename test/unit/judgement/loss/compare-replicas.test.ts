@@ -84,6 +84,20 @@ describe('the last in-sync broker of an offline partition', () => {
     expect(orderOf(LAST_IN_SYNC, disks).slice(0, 2)).toEqual([2, 1])
   })
 
+  it.each([
+    [
+      'gets a copy of extra records that have outlasted a reboot',
+      hours(3),
+      [{ from: { broker: 2 }, to: { broker: 1 } }],
+    ],
+    ['needs no copy of the unacknowledged records of a killed broker', 0, []],
+  ])('%s', (_, machineSince, expected) => {
+    const log = { highWatermark: 90, writtenAt: hours(2), machineSince: 0 }
+    const disks = [makeReplicaLog(90, log), makeReplicaLog(93, { ...log, machineSince }), makeReplicaLog(90, log)]
+    const compared = compareOfflinePartitions(LAST_IN_SYNC, makeReplicaFacts(disks), [1, 2, 3])
+    expect(planCopiesForOrder(withFacts(LAST_IN_SYNC, 'brokers'), compared, [1, 2, 3])).toMatchObject(expected)
+  })
+
   it('needs a topic id in its partition folder with KRaft, but not with ZooKeeper', () => {
     const disks = [makeReplicaLog(1000, { topicId: null }), whole, whole]
     expect(refused(LAST_IN_SYNC, disks)).toEqual([])

@@ -10,7 +10,7 @@ import { type Instant, type Millis, seconds } from '../../src/units.ts'
 import { judgeAdvice, watchRuns } from './circles.ts'
 import { type ChaosClients, startClients } from './clients.ts'
 import type { ChaosCluster, ExtraFlags, RecoverHooks, RecoverResult } from './cluster.ts'
-import { type ChaosFaults, prepareFaults, SESSION_END_MS } from './faults.ts'
+import { type ChaosFaults, prepareFaults } from './faults.ts'
 import {
   formatStatedLoss,
   type IncidentFacts,
@@ -114,8 +114,8 @@ const addAdvisedFlags = (flags: ExtraFlags, advice: string): ExtraFlags => ({
 })
 
 /**
- * Types `kdr recover` again only after a kill of kdr, after the repair of a machine or the network, or with a grant or a
- * recovery that kdr has named. Never forces a guard. If kdr starts no run in a network partition, the operator tries
+ * Types `kdr recover` again only after a kill of kdr, after the repair of a machine or the network, or with a grant that
+ * kdr has asked for. Never forces a guard. If kdr starts no run in a network partition, the operator tries
  * `kdr recover partitions`, because a command is easier than a search for the cause.
  */
 const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: OperatorHooks, log: Log) => {
@@ -140,11 +140,6 @@ const operate = async (cluster: ChaosCluster, faults: ChaosFaults, hooks: Operat
     flags = addAdvisedFlags(flags, advice)
     if (flags.takeOver !== before.takeOver) return 'took the lock'
     if (flags.acceptLoss.length > before.acceptLoss.length) return 'accepted a loss'
-    // While a broker with an empty disk is still registered, kdr tries to start it alone, refuses, and names this run.
-    if (end === 'no-progress' && advice.includes('kdr recover multi-broker shows the loss')) {
-      await cluster.ports.clock.sleep(SESSION_END_MS)
-      return 'went on to the recovery of several brokers'
-    }
     return end === 'killed' || before.repairsPartitions ? 'typed it again' : null
   }
 

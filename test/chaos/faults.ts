@@ -17,7 +17,7 @@ const NETWORK_REPAIR_PATTERN = /network|firewall/i
 const HEALED_AFTER_MS = seconds(3)
 /** A leader removes a silent follower from the ISR after at most 1.5 times replica.lag.time.max.ms. */
 const ISR_SHRINK_MS = seconds(47)
-export const SESSION_END_MS = seconds(11)
+const SESSION_END_MS = seconds(11)
 /** A controller gives up a connection attempt after at most 30 s plus a fifth, and only then makes the next one. */
 const CONTROLLER_RECONNECT_MS = seconds(40)
 

@@ -108,6 +108,18 @@ export const rankCandidates = (candidates: readonly ElectionCandidate[]): readon
 const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
   (a.epoch ?? -1) === (b.epoch ?? -1) && a.end === b.end
 
+/**
+ * Whether this dead broker has lost its disk, and is the only one that may lead a replicated partition. Kafka names it
+ * as the leader until its session ends, but the partition already needs an election.
+ */
+export const isLostLastLeader = (now: Survey, broker: number): boolean => {
+  if (!now.partitions.known || !isDataProvenLost(now, broker)) return false
+  return [...now.partitions.value.rows()].some(
+    (row) =>
+      row.leader === broker && row.replicas.length > 1 && listElectableReplicas(row)?.every((id) => id === broker),
+  )
+}
+
 /** Lists the partition's replicas whose brokers are registered. */
 export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): readonly number[] =>
   replicas.filter((id) => {

@@ -15,6 +15,7 @@ import { NOTHING_CHANGED_EXITS } from '../../engine/outcome.ts'
 import { isRunFinal } from '../../engine/run-state.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import { listWaitingBrokers } from '../../judgement/plans/start-order.ts'
+import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { describeDifferingLists, mayTestRegistry } from '../../judgement/schema-registry.ts'
 import { hasFacts, listAllPartitions } from '../../model/facts.ts'
 import { isKnownAs, valueOrSafeChoice } from '../../model/known.ts'
@@ -181,6 +182,10 @@ const maySettle = ({ survey, diagnosis: { verdict, isStoreVerdict }, action, ope
   listRunningNodes(survey).length > 0 &&
   (verdict === 'unknown' || (verdict === 'at-risk' && countMissingReplicas(survey) !== 0))
 
+/** Tells whether the only dead broker still leads with a lost disk. A plan would lack the elections that this needs. */
+const awaitsSessionEnd = ({ survey, diagnosis: { verdict, brokers } }: DiagnosedState): boolean =>
+  verdict === 'single-broker' && brokers.some((broker) => isLostLastLeader(survey, broker))
+
 /** Diagnoses the cluster, and repeats that while it may settle and its state still changes. */
 const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopDeps<State>): Promise<State> => {
   const began = deps.now()
@@ -190,7 +195,8 @@ const diagnoseSettled = async <State extends DiagnosedState>(deps: RecoveryLoopD
     const [key, now] = [`${computeStateKey(state)} ${countMissingReplicas(state.survey)}`, deps.now()]
     if (!seenStates.has(key)) changedAt = now
     seenStates.add(key)
-    if (!maySettle(state) || now - changedAt >= SETTLE_MS.unchanged || now - began >= SETTLE_MS.total) return state
+    const isSettled = !maySettle(state) && !awaitsSessionEnd(state)
+    if (isSettled || now - changedAt >= SETTLE_MS.unchanged || now - began >= SETTLE_MS.total) return state
     await deps.wait(SETTLE_MS.poll, state)
   }
 }

@@ -23,7 +23,7 @@ import {
   NO_UNCLEAN_ELECTION,
 } from '../../judgement/diagnosis/warnings.ts'
 import { evidenceFor, joinTruncated } from '../../judgement/findings.ts'
-import { isDataProvenLost } from '../../judgement/plans/unclean-election.ts'
+import { isDataProvenLost, isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { adviseOnMissingLeader } from '../../judgement/starts/quorum-address.ts'
 import { valueOrSafeChoice } from '../../model/known.ts'
 import { findCrashedLastLeader, formatPartition } from '../../model/partitions.ts'
@@ -78,7 +78,8 @@ export const oneBrokerDownRule: DiagnosisRule = {
     // controller would elect it at once although it may lack unflushed records, so the disks must be compared first.
     // And if its disk is lost, only that recovery can elect another replica.
     const isLost = isDataProvenLost(facts.survey, broker)
-    return leaderless.some((row) => findCrashedLastLeader(row) !== null || (isLost && row.replicas.length > 1))
+    return isLostLastLeader(facts.survey, broker) ||
+      leaderless.some((row) => findCrashedLastLeader(row) !== null || (isLost && row.replicas.length > 1))
       ? { ...answer, scenario: 'multi-broker' }
       : answer
   },

@@ -12,6 +12,7 @@ import {
 } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { isLostLastLeader } from '../../judgement/plans/unclean-election.ts'
 import { advise, adviseDoctor, adviseOnUnknown, joinAdvice, kdr, type Message } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import {
@@ -134,7 +135,7 @@ const explainNotMultiBroker = (
 
   const isEveryPartitionLed = hasFacts(now, 'partitions') && listAllPartitions(now).every(({ leader }) => leader >= 0)
   // One dead broker plus one without a node count as several.
-  return dead.length === 1 && unrun.length === 0 && isEveryPartitionLed
+  return dead.length === 1 && unrun.length === 0 && isEveryPartitionLed && !dead.some((id) => isLostLastLeader(now, id))
     ? {
         blocked: `only broker ${dead[0]} is down, and every partition has a leader`,
       }
@@ -194,21 +195,18 @@ export const filterDeadBrokers = (
 
 /**
  * Surveys the outage. If every broker is down, it first waits for their ZooKeeper sessions to end, because kdr cannot
- * read the last known ISRs before that. A broker that only refuses new connections keeps its session.
+ * read the last known ISRs before that. A broker that only refuses new connections keeps its session. kdr also waits if
+ * the only dead broker still leads with a lost disk, so that the plan has the elections.
  */
 const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
   const start = world.clock.monotonic()
   const isOver = (now: Survey): boolean => {
-    const allDown =
-      now.brokers.known &&
-      now.brokers.value.every(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
-    return (
-      now.partitions.known ||
-      !allDown ||
-      isIsrHidden(now) ||
-      !hasQuorum(now) ||
-      world.clock.monotonic() - start >= computeSessionExpiryWait(now)
-    )
+    if (!now.brokers.known || isIsrHidden(now) || !hasQuorum(now)) return true
+    const down = now.brokers.value.filter(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
+    const awaitsExpiry = now.partitions.known
+      ? down.length === 1 && down.some(({ id }) => isLostLastLeader(now, id))
+      : down.length === now.brokers.value.length
+    return !awaitsExpiry || world.clock.monotonic() - start >= computeSessionExpiryWait(now)
   }
 
   const onWait = (now: Survey, waited: Millis): void => {
@@ -217,7 +215,10 @@ const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
       total: Math.round(computeSessionExpiryWait(now) / 1000),
       unit: 's',
     }
-    world.reportProgress({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
+    const sessions = now.partitions.known
+      ? 'the session of the dead broker'
+      : 'the ZooKeeper sessions of the last brokers'
+    world.reportProgress({ detail: `waiting for ${sessions} to end`, measure })
   }
 
   return surveyUntil(world, isOver, { aspects: OUTAGE_ASPECTS, onWait })

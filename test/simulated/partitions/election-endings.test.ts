@@ -99,3 +99,12 @@ describe.each(['zookeeper', 'kraft'] as const)('the last in-sync replica loses i
     expect(result.why).not.toContain('accepted')
   })
 })
+
+it('asks for the election although the session of the broker with the lost disk has not ended yet', async () => {
+  const simulation = openSimulation({ topics: [{ name: 'orders', partitions: 1, configs: {} }] })
+  const partition = simulation.state.partition('orders', 0) ?? expect.unreachable()
+  partition.isr = [partition.leader]
+  await simulation.faults.inject('wipe-broker', { broker: partition.leader }, NO_ABORT)
+  const result = await recover(simulation, createDrillApprover(true))
+  expect(result, result.why).toMatchObject({ exit: 'breached', lossAccepted: ['orders-0'] })
+})

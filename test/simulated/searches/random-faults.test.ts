@@ -32,6 +32,9 @@ const KEPT_EPISODES: readonly SeededPlan[] = [
   [23, 'raise:b2,b1 wipe:b1 wait:11'],
   [52, 'save recopy:b2,b3 save wipe:b3 wait:11 @4:killkdr'],
   [1429, 'transact stop:b3 wait:1 rollback:b2 wait:11 minisr:cluster @1:kill:q2'],
+  [204, 'blackout:b1 wait:11 save rollback:b3 wait:11 save wipe:b2 wait:11'],
+  [23, 'raise:b2,b1 wipe:b1 wait:1'],
+  [1702, 'isolate:b3 wait:11 wipe:b2 wait:1 minisr:topics'],
 ]
 const DRAWN_EPISODES = Array.from({ length: countSeeds(28) }, (_, at): SeededPlan => [at + 1, drawPlan(at + 1)])
 

@@ -334,8 +334,8 @@ export const runRecoveryLoop = async (invocation: LoopInvocation): Promise<ExitN
     testWrites: (state) => testClusterWrites(session, state),
     run: (request, state) => runRecovery(session, request, state),
     wait: (duration, state) => {
-      if (announcedVerdict !== state.diagnosis.verdict)
-        printNotes(session, describeState(state), 'kdr waits: the cluster may recover by itself.')
+      const why = state.action === null ? 'the cluster may recover by itself' : 'Kafka has yet to notice the failure'
+      if (announcedVerdict !== state.diagnosis.verdict) printNotes(session, describeState(state), `kdr waits: ${why}.`)
       announcedVerdict = state.diagnosis.verdict
       return sleep(duration, undefined, { signal: interruption.signal })
     },

@@ -100,17 +100,10 @@ const mapOldestReads = (manifest: ArchiveManifest): ReadonlyMap<string, Instant>
 }
 
 /**
- * Finds the truncations in the backups of one cluster, newest first. It searches the period `within` before the last
- * backup. With a `limit` it compares only that many backups, so an empty result proves nothing. Throws the store's
- * errors.
+ * Lists the backups of one cluster that can show a truncation, oldest first, each with the `last` one before it. It
+ * covers the period `within` before the newest backup.
  */
-export const findTruncatedTopics = async (
-  store: BackupStoreReader,
-  backups: readonly BackupManifest[],
-  within: Millis,
-  signal: AbortSignal,
-  limit = Number.POSITIVE_INFINITY,
-): Promise<readonly TruncatedTopic[]> => {
+export const listBackupsToCompare = (backups: readonly BackupManifest[], within: Millis) => {
   const { parents } = linkBackups({ backups, damaged: [] })
   // A saved copy is the backup that `kdr recover topic` makes of one topic before it deletes that topic. It is not one
   // of the cluster's regular backups, so it is left out.
@@ -135,20 +128,36 @@ export const findTruncatedTopics = async (
     return (earlier.findLast(({ backup }) => getGeneration(backup) > 0) ?? earlier.at(-1))?.backup
   }
 
+  return suspects.map((suspect) => ({
+    next: suspect.backup,
+    last: suspect.backup.type === 'full' ? findBackupToCompare(suspect) : parents.get(suspect.backup.name),
+  }))
+}
+
+/**
+ * Finds the truncations in the backups of one cluster, newest first. It searches the period `within` before the last
+ * backup. With a `limit` it compares only that many backups, so an empty result proves nothing. It skips unreadable
+ * backups. Throws the store's errors.
+ */
+export const findTruncatedTopics = async (
+  store: BackupStoreReader,
+  backups: readonly BackupManifest[],
+  within: Millis,
+  signal: AbortSignal,
+  limit = Number.POSITIVE_INFINITY,
+): Promise<readonly TruncatedTopic[]> => {
   const found = new Map<string, TruncatedTopic>()
-  for (const suspect of suspects.slice(-limit).reverse()) {
-    const isFull = suspect.backup.type === 'full'
-    const last = isFull ? findBackupToCompare(suspect) : parents.get(suspect.backup.name)
+  for (const { last, next } of listBackupsToCompare(backups, within).slice(-limit).reverse()) {
     if (last === undefined) continue
-    const after = await tryReadManifest(store, suspect.backup, signal)
+    const after = await tryReadManifest(store, next, signal)
     if (after === null) continue
-    const before = isFull ? await tryReadManifest(store, last, signal) : null
+    const before = next.type === 'full' ? await tryReadManifest(store, last, signal) : null
     const rows = before === null ? listRestartedPartitions(after) : listShorterPartitions(before, after)
     const incomplete = rows.length > 0 && last.status !== 'complete' ? await tryReadManifest(store, last, signal) : null
     const oldestReads = incomplete && mapOldestReads(incomplete)
     for (const { topic, topicId } of rows) {
       const readAt = oldestReads?.get(topic) ?? parseInstant(last.date)
-      found.set(`${topic} ${last.name}`, { topic, topicId, last, next: suspect.backup, readAt })
+      found.set(`${topic} ${last.name}`, { topic, topicId, last, next, readAt })
     }
   }
   return [...found.values()]

@@ -5,7 +5,7 @@ import { compact, groupBy, joinTruncated, unique } from '../../collections.ts'
 import { advise, kdr, type Message } from '../../model/advice.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { findTruncatedTopics, isNotedAgainst } from '../choose/truncations.ts'
+import { findTruncatedTopics, isNotedAgainst, listBackupsToCompare } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import { linkBackups } from '../read/links.ts'
 import {
@@ -110,6 +110,23 @@ const holdUnnotedLosses = (truncated: TruncatedTopics, notes: readonly ResetNote
   })
 }
 
+/** Holds a backup for as long as kdr cannot read the `next` one, which may be the only sign of a loss. */
+const holdUncompared = (backup: string, next: string): LossHold => ({
+  backup,
+  why: `kdr cannot read ${next}, which would show whether the cluster has lost records of this chain`,
+  isOpenReset: false,
+  topics: null,
+})
+
+const holdBeforeUnreadable = (inventory: readonly InventoriedBackup[]): readonly LossHold[] => {
+  const unreadable = new Set(inventory.flatMap(({ backupManifest, broken }) => (broken === null ? [] : backupManifest)))
+  if (unreadable.size === 0) return []
+  const backups = inventory.map(({ backupManifest }) => backupManifest)
+  return [...groupBy(backups, ({ cluster_id }) => cluster_id).values()]
+    .flatMap((own) => listBackupsToCompare(own, Number.POSITIVE_INFINITY))
+    .flatMap(({ last, next }) => (last && unreadable.has(next) ? holdUncompared(last.name, next.name) : []))
+}
+
 /** A cluster without backups here, such as one for a trial, has not taken the place of the old one. */
 const hasBackups = ({ clusterId }: ResetNote, backups: readonly BackupManifest[]): boolean =>
   backups.some(({ cluster_id }) => cluster_id === clusterId)
@@ -178,7 +195,9 @@ export const findLossHolds = async (
   const unreturned = await findUnreturnedRecords(store, notes, backups, signal)
   const holds = [
     ...listHolds(notes, backups, truncated),
-    ...unreturned.flatMap(({ backup, next, topics }) => holdWithEvidence(backup, next, topics)),
+    ...unreturned.flatMap(({ backup, next, topics }) =>
+      topics === null ? holdUncompared(backup, next) : holdWithEvidence(backup, next, topics),
+    ),
   ].sort((a, b) => Number(b.isOpenReset) - Number(a.isOpenReset))
 
   // Until a backup follows a restore, its source stays, and so does every backup that would stay without it.
@@ -206,5 +225,5 @@ export const findLossHolds = async (
     const topics = listAbandonedTopics(inventory, backup, restores)
     return topics.length === 0 ? [] : holdAbandonedRecords(backup, topics)
   })
-  return [...holds, ...restored.map(holdRestoredRecords), ...lastCopies]
+  return [...holds, ...restored.map(holdRestoredRecords), ...lastCopies, ...holdBeforeUnreadable(inventory)]
 }

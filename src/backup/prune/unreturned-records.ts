@@ -17,7 +17,8 @@ export interface UnreturnedRecords {
   readonly backup: string
   /** The first complete backup after the noted end. It shows that the records were not back. */
   readonly next: string
-  readonly topics: readonly { readonly topic: string; readonly id: string | null }[]
+  /** Null if kdr cannot read `next`. */
+  readonly topics: readonly { readonly topic: string; readonly id: string | null }[] | null
 }
 
 /** Finds the first complete backup that has read the logs after a note has called their loss over. */
@@ -45,8 +46,12 @@ export const findUnreturnedRecords = async (
   for (const loss of notes) {
     if (loss.truncation === undefined || judgeNotedLoss(loss, notes) !== 'restored') continue
     const [backup, next] = [findNotedBackup(backups, loss), findBackupAfterEnd(loss, notes, backups)]
-    const manifest = backup && next && (await tryReadManifest(store, next, signal))
-    if (!manifest) continue
+    if (backup === undefined || next === undefined) continue
+    const manifest = await tryReadManifest(store, next, signal)
+    if (manifest === null) {
+      found.push({ backup: backup.name, next: next.name, topics: null })
+      continue
+    }
 
     const findRow = createPartitionFinder(manifest.partitions)
     const names = loss.truncation.topics.map(({ name }) => name)

@@ -5,7 +5,7 @@ import { planStorePrune } from '../../../../src/backup/prune/plan-store.ts'
 import { writeResetNote } from '../../../../src/backup/resets/notes.ts'
 import { formatInstant, hours } from '../../../../src/units.ts'
 import { makeBatch, makeFakePartition } from '../../../helpers/fake-cluster.ts'
-import { createMemoryStore } from '../../../helpers/memory-store.ts'
+import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
 import { ProtectedStore } from '../../../helpers/protected-store.ts'
 
@@ -25,7 +25,12 @@ const openStore = () => {
       for (const object of memory.objects.keys()) if (object.startsWith(name)) memory.objects.delete(object)
     return (await world.list()).map(({ name }) => name)
   }
-  return { world, backUp, prune }
+  return { memory, world, backUp, prune }
+}
+
+/** Leaves only the manifest file of a backup. */
+const dropArchive = ({ objects }: MemoryStore, backup?: string): void => {
+  for (const name of objects.keys()) if (name.startsWith(`${backup}.`) && name.endsWith('.gz')) objects.delete(name)
 }
 
 /** A log loses its end between two backups, without a note. By the third backup, it has outgrown its old length. */
@@ -55,6 +60,34 @@ it('finds such a loss behind hundreds of later backups', async () => {
   })
   const found = await findTruncatedTopics(world.store, [...backups, ...later], Number.POSITIVE_INFINITY, NO_ABORT)
   expect(found).toMatchObject([{ topic: 'orders', last: { name: names[0] } }])
+})
+
+it('keeps a backup for as long as the next one, which could show a loss, is unreadable', async () => {
+  const { memory, prune, names } = await openUnnotedLoss()
+  dropArchive(memory, names[1])
+  expect(await prune()).toEqual(names)
+})
+
+it('keeps the backup of an ended loss if the first backup after that end is unreadable', async () => {
+  const { memory, world, backUp, prune } = openStore()
+  world.cluster.topic('orders', makeLog(10))
+  const [source, lastSeenAt] = [await backUp(), world.now]
+  world.cluster.topic('orders', makeLog(4))
+  await backUp()
+
+  const { clusterId } = world.cluster
+  const note = { at: world.now + 1, lastSeenAt, by: 'a run', clusterId, formerClusterId: clusterId, topics: [] }
+  const topics = [{ name: 'orders', id: 'id of orders', lost: 6, partitions: [0], isEmptied: false }]
+  const closes = { at: note.at, why: 'restored' } as const
+  await writeResetNote(
+    memory,
+    { ...note, kind: 'truncated', truncation: { backup: source, filled: 1, topics } },
+    NO_ABORT,
+  )
+  await writeResetNote(memory, { ...note, kind: 'closed', at: note.at + 1, closes }, NO_ABORT)
+  dropArchive(memory, await backUp())
+  await backUp()
+  expect(await prune()).toContain(source)
 })
 
 it('keeps the source of a restore until a backup has every partition of the restored topic', async () => {

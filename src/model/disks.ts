@@ -154,7 +154,7 @@ export interface DataDirStatus extends Pick<NodeVolume, 'zooKeeperFormat'> {
   readonly state: DataDirState
   /** Set for the directory of the controller's log: whether the log is there. Omitted if the log belongs elsewhere. */
   readonly metadata?: boolean
-  /** A sample of the partition folders in the directory, with those that Kafka has set aside as stray first. */
+  /** A partition folder of each topic in the directory, with those that Kafka has set aside as stray first. */
   readonly partitionFolders?: readonly string[]
 }
 
@@ -206,8 +206,6 @@ const classifyBrokerDir = (dir: DataDirListing, by: string): DataDirState => {
  * the metadata (LocalLog.StrayDirPattern).
  */
 const PARTITION_DIR_PATTERN = /^(\S+)-\d+(?:\.\w+-stray)?$/
-/** The most folder names that are kept for a disk. Every reading of the cluster holds them for every disk. */
-const MAX_SAMPLED_FOLDERS = 200
 
 export const isStrayFolder = (name: string): boolean => name.endsWith('-stray')
 
@@ -222,7 +220,7 @@ const samplePartitionFolders = (names: readonly string[]): readonly string[] => 
     const [topic, byTopic] = [parseFolderTopic(name), isStrayFolder(name) ? stray : live]
     if (topic !== null && !isProbeTopic(topic) && !byTopic.has(topic)) byTopic.set(topic, name)
   }
-  return [...stray.values(), ...live.values()].slice(0, MAX_SAMPLED_FOLDERS)
+  return [...stray.values(), ...live.values()]
 }
 
 /** Brokers with ZooKeeper write this version of meta.properties. `kafka-storage format` writes version 1. */

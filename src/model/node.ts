@@ -114,7 +114,7 @@ export interface NodeVolume {
    * adds a metadata log.
    */
   readonly zooKeeperFormat?: ZooKeeperFormat
-  /** A sample of the partition folders on it, by topic, those that are set aside first. Omitted if kdr saw none. */
+  /** A partition folder of each topic on it, those that are set aside first. Omitted if kdr saw none. */
   readonly partitionFolders?: readonly string[]
   /**
    * On Docker, for a container that has not started yet: the anonymous volume that an earlier container had at this

@@ -2,6 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { checkClusterHealth } from '../../../../src/judgement/health.ts'
+import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
 import { known } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/shared/diagnose.ts'
@@ -39,6 +40,18 @@ describe('partition folders that the metadata does not list', () => {
     })
     expect(checkClusterHealth(now).find(({ id }) => id === 'quorum')?.result).toBe('UNKNOWN')
     expect(brokerStartGuards().flatMap((guard) => guard.check(now, { broker: 1 })[0]?.guard ?? [])).not.toContain('G5')
+  })
+
+  it('make the diagnosis unknown in a cluster with a thousand topics too', () => {
+    const topics = Array.from({ length: 1000 }, (_, at) => `topic${at}`)
+    const names = ['meta.properties', ...topics.flatMap((topic) => [`${topic}-0`, `${topic}-0.0f5c-stray`])]
+    const [dir] = classifyKafkaDirs(
+      { roles: ['broker'], metadataDir: null },
+      [{ path: '/d', own: true, names }],
+      'test',
+    )
+    const folders = dir?.partitionFolders ?? []
+    expect(verdictOf(withDisks(withTopics('kraft', ...topics), folders, folders, folders))).toBe('unknown')
   })
 
   it('leave the cluster healthy if brokers have merely missed a deletion or a reassignment', () => {

@@ -59,8 +59,9 @@ export const noteTopicRestore = (
     budget: { expected: seconds(1), deadline: minutes(10) },
     receipt,
     isRoutine: () => receipt.value?.isCompared !== false,
+    // A recovery has replaced the topic, and only its note tells the next one where the records come from.
     resolve: async (world) =>
-      (await comparison.getLatest(world)).lacking.length > 0
+      !isTopicRecovery && (await comparison.getLatest(world)).lacking.length > 0
         ? { nothing: 'this restore lacks records' }
         : { target: { store } },
     preview: () => 'note in the backup store which losses are over',

@@ -2,6 +2,8 @@
 // backup, in the next recovery and in the prune.
 import { describe, expect, it } from 'vitest'
 import { writeResetNote } from '../../../src/backup/resets/notes.ts'
+import type { RunEvent } from '../../../src/engine/events.ts'
+import { KdrError } from '../../../src/errors.ts'
 import { restore } from '../../../src/operations/restore/restore.ts'
 import { resume } from '../../../src/operations/resume.ts'
 import { NO_ABORT } from '../../helpers/no-abort.ts'
@@ -83,6 +85,23 @@ describe('a second recovery', () => {
 
     await shop.beginChain()
     expect(await shop.listPrunable()).toEqual([first, last])
+  })
+
+  it('has the purged records although the first one could not make its closing comparison', async () => {
+    const { shop } = await openBackedUp()
+    await shop.purge()
+    await shop.send(NEW)
+    const { backup } = shop.simulation.ports
+    const { topics } = backup
+    const onEvent = (event: RunEvent): void => {
+      if (event.type !== 'step.started') return
+      const refuse = () => Promise.reject(new KdrError('not allowed', { code: 'write-denied' }))
+      Object.assign(backup, { topics: event.step === 'compare-inventory' ? refuse : topics })
+    }
+    expect((await shop.recoverTopic(PURGED, { onEvent })).why).toContain('not compared with the backup')
+    await shop.break('delete-topic')
+    await shop.recoverWell()
+    expect(await shop.listKeys()).toEqual(sorted(OLD, NEW))
   })
 
   it('finds records that the first one has moved up to close a gap', async () => {

@@ -60,4 +60,6 @@ export interface ClientView {
   readonly slowBrokers: readonly SlowBroker[]
   /** The replication factor that Kafka would give each missing coordinator topic, as far as kdr could read it. */
   readonly plannedReplicas: ReadonlyMap<string, number>
+  /** The values of `CLIENT_LIMITS`, as far as kdr could read them. */
+  readonly brokerLimits: readonly { readonly broker: number; readonly key: string; readonly value: number }[]
 }

@@ -67,6 +67,8 @@ export interface TopicInfo {
   readonly cleanupPolicy: Known<string>
   /** remote.storage.enable (KIP-405). Omitted: not known, or a Kafka without that setting. */
   readonly isTiered?: boolean
+  /** max.message.bytes. Omitted if it is not known. */
+  readonly maxMessageBytes?: number
   /** The topic has the marker that a restore sets while it loads the records. */
   readonly isLoading?: true
 }

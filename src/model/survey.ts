@@ -56,6 +56,8 @@ export interface SurveyedBroker {
   readonly uninformed?: true
   /** With `uninformed`: the id of the controller, whose log shows that its connections to this broker time out. */
   readonly cutOffFromController?: number
+  /** Set if those connections fail at once instead: the address that the controller uses. */
+  readonly failingAddress?: string
   /** Set if the broker is silent, and the other brokers show that it hangs: the leaders whose ISRs it stays out of. */
   readonly droppedBy?: readonly number[]
   /** The broker's release of Kafka, as in `BrokerServerInfo`. Omitted if it has not answered. */

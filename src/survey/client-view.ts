@@ -25,6 +25,7 @@ import type { ReadPorts } from '../ports/world.ts'
 import type { Millis } from '../units.ts'
 import { findAbortedTails } from './aborted-tails.ts'
 import { findSlowBrokers } from './broker-latency.ts'
+import { readBrokerLimits } from './client-limits.ts'
 import { type GroupSampleScope, readGroupSample } from './group-sample.ts'
 import { readKnown, unknownNotAsked } from './requests.ts'
 
@@ -182,6 +183,7 @@ export const readClientView = async (
   const reading = suppressUnhandledRejection(
     Promise.all([readGroups(scope, surveyed, options), findSlowBrokers(scope, options.timeout, surveyEnded.signal)]),
   )
+  const limits = suppressUnhandledRejection(surveyed.then((survey) => readBrokerLimits(scope, survey)))
   const earlierWatchedSince = options.previous?.watchedSince ?? null
 
   try {
@@ -189,12 +191,19 @@ export const readClientView = async (
     const plannedReplicas = await readPlannedReplicas(scope, await surveyed, isFailing)
     if (isFailing) {
       const skipped = unknownNotAsked('ListGroups')
-      return { groups: skipped, watched: skipped, watchedSince: earlierWatchedSince, slowBrokers: [], plannedReplicas }
+      return {
+        groups: skipped,
+        watched: skipped,
+        watchedSince: earlierWatchedSince,
+        slowBrokers: [],
+        plannedReplicas,
+        brokerLimits: [],
+      }
     }
 
     const [{ groups, watched }, slowBrokers] = await reading
     const watchedSince = earlierWatchedSince ?? (groups.known ? groups.value.at : null)
-    return { groups, watched, watchedSince, slowBrokers, plannedReplicas }
+    return { groups, watched, watchedSince, slowBrokers, plannedReplicas, brokerLimits: await limits }
   } finally {
     readingEnded.abort()
   }

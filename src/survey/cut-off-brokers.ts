@@ -3,13 +3,14 @@
 //
 // A broker also gets no metadata if the controller is still connected to its old address, which another broker has
 // taken. A restart heals that, but not a broken network. Only the controller's log tells the two cases apart: with a
-// broken network, it shows connection timeouts.
+// broken network, it shows connection timeouts. With a wrong advertised address, it shows connections that fail at once.
 import { isKnownAs, known } from '../model/known.ts'
 import type { ClusterNode } from '../model/node.ts'
 import type { Survey, SurveyedBroker } from '../model/survey.ts'
-import { minutes } from '../units.ts'
+import { type Instant, minutes, seconds } from '../units.ts'
 import type { DiscoveryResult } from './discovery.ts'
 import { listLogTimes } from './log-signals.ts'
+import { RETRY_WINDOW_MS } from './logged-errors.ts'
 import { noteIfUnread, readInWave, type SurveyContext } from './requests.ts'
 
 const TAIL_LINES = 5000
@@ -24,6 +25,20 @@ const WINDOW_MS = minutes(1.5)
 /** Matches a timeout, which NetworkClient writes to the main log. Most other controller lines go to controller.log. */
 const buildTimeoutPattern = (id: number): RegExp =>
   new RegExp(String.raw`\[Controller id=\d+, targetBrokerId=${id}\] Disconnecting .* connection setup timeout`)
+
+/** The controller may use an old answer of DNS for 30 s. Connections that fail after that have another cause. */
+const MIN_UPTIME_MS = seconds(30) + RETRY_WINDOW_MS
+
+/** Returns the address at which the controller's connections to this broker keep failing at once, if they do. */
+const findFailingAddress = (lines: readonly string[], id: number, now: Instant): string | undefined => {
+  // The second form shows that another program listens there. Only some setups have it in the main log.
+  const pattern = new RegExp(
+    String.raw`(?<=\[Controller id=\d+, targetBrokerId=${id}\] (?:Connection to node \d+ \(|Error connecting to node ))[^\s)]+` +
+      String.raw`|(?<= to broker )\S+(?= \(id: ${id} .{0,100}\)\. Reconnecting)`,
+  )
+  const isRecent = listLogTimes(lines, pattern, now).some((loggedAt) => loggedAt >= now - RETRY_WINDOW_MS)
+  return isRecent ? pattern.exec(lines.findLast((line) => pattern.test(line)) ?? '')?.[0].replace(/^\//, '') : undefined
+}
 
 /**
  * Returns the brokers, with `cutOffFromController` set on those that the controller's log shows as unreachable. The log
@@ -44,12 +59,12 @@ export const findCutOffBrokers = async (
     const member = brokers.value.find((broker) => broker.id === id)?.member
     return member && members.value.find(({ name }) => isKnownAs(member, name))
   }
-  const isSuspect = ({ id, uninformed }: SurveyedBroker): boolean => {
+  const isSuspect = ({ id, uninformed }: SurveyedBroker, uptime: number): boolean => {
     const startedAt = findNode(id)?.startedAt
-    return uninformed === true && startedAt?.known === true && now - (startedAt.value ?? now) > WINDOW_MS
+    return uninformed === true && startedAt?.known === true && now - (startedAt.value ?? now) > uptime
   }
   // The log to read is that of the controller's node.
-  const name = brokers.value.some(isSuspect) ? findNode(controller)?.name : undefined
+  const name = brokers.value.some((broker) => isSuspect(broker, MIN_UPTIME_MS)) ? findNode(controller)?.name : undefined
   if (name === undefined) return brokers
 
   const log = await readInWave(context, 'last', `log of ${name}`, (signal) =>
@@ -59,9 +74,11 @@ export const findCutOffBrokers = async (
   if (!log.known) return brokers
   const countTimeouts = (id: number): number =>
     listLogTimes(log.value, buildTimeoutPattern(id), now).filter((loggedAt) => loggedAt >= now - WINDOW_MS).length
-  const judge = (broker: SurveyedBroker): SurveyedBroker =>
-    isSuspect(broker) && countTimeouts(broker.id) >= MIN_TIMEOUTS
-      ? { ...broker, cutOffFromController: controller }
-      : broker
+  const judge = (broker: SurveyedBroker): SurveyedBroker => {
+    if (isSuspect(broker, WINDOW_MS) && countTimeouts(broker.id) >= MIN_TIMEOUTS)
+      return { ...broker, cutOffFromController: controller }
+    const address = isSuspect(broker, MIN_UPTIME_MS) ? findFailingAddress(log.value, broker.id, now) : undefined
+    return address === undefined ? broker : { ...broker, cutOffFromController: controller, failingAddress: address }
+  }
   return known(brokers.value.map(judge), brokers.by)
 }

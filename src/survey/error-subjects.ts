@@ -1,5 +1,6 @@
 // Finds what the error of an exit is about: a port, a file or a setting. The innermost exception, which kdr quotes, often
-// has only the words of the system, such as "Address already in use". The exceptions around it name the thing.
+// has only the words of the system, such as "Address already in use". The exceptions around it name the thing. If
+// they name nothing, the stack trace shows which part of Kafka has failed, and so which settings to look at.
 import { unique } from '../collections.ts'
 import { isStackFrame, shortenLogLine } from '../model/formats/log-lines.ts'
 import { HEADER_PATTERN } from './stalls.ts'
@@ -14,6 +15,26 @@ const ADDRESS_PATTERN = /^\/[\d.]+$/
 /** A key has small letters only, unlike a class. Without a word such as "property", it could be the name of a host. */
 const SETTING_PATTERN =
   /\b(?:config(?:uration)?|propert(?:y|ies)|setting|option|key|for)\b:? ["'`]?((?:[a-z][a-z\d_-]*\.)+[a-z][a-z\d_-]*)(?![\w$:]|\.\w)/g
+
+/** These errors come from the machine or from another node, whichever part of Kafka meets them. */
+const EXPLAINED_PATTERN = /Timeout|Timed out|NodeExists|IOException|OutOfMemory|Corrupt|Cancellation/
+
+/** The settings of each part of Kafka, by the classes in a stack trace. The frame nearest to the error decides. */
+const SETTINGS_BY_CLASS: readonly (readonly [RegExp, string])[] = [
+  [/\.security\.(?:Jaas|authenticator|kerberos|oauthbearer|plain|scram)/, 'sasl.* or listener.security.protocol.map'],
+  [/\.security\.ssl\./, 'ssl.*'],
+  [/Authorizer/, 'authorizer.class.name or super.users'],
+  [/\.log\.remote\./, 'remote.log.*'],
+  [/Metrics?Reporter/, 'metric.reporters'],
+  [/\.LogCleaner|\.SkimpyOffsetMap/, 'log.cleaner.*'],
+  [/\.coordinator\.group\./, 'group.* or offsets.*'],
+  [/\.coordinator\.transaction\./, 'transaction.*'],
+  [/\.zookeeper\.ZooKeeperClient/, 'zookeeper.*'],
+  [/kafka\.network\.(?:SocketServer|\w*Acceptor)/, 'listeners or socket.*'],
+]
+
+const findPartSettings = (frames: readonly string[]): string | undefined =>
+  frames.flatMap((frame) => SETTINGS_BY_CLASS.find(([pattern]) => pattern.test(frame))?.[1] ?? [])[0]
 
 const listSubjectsOfLine = (line: string): readonly string[] => [
   ...[...line.matchAll(PORT_PATTERN)].map(([, named, bound]) => `port ${named ?? bound}`),
@@ -31,5 +52,10 @@ export const listErrorSubjects = (lines: readonly string[], index: number): read
   const isOwnEntry = /\b(?:ERROR|FATAL)\b/.test(HEADER_PATTERN.exec(above[start] ?? '')?.[0] ?? '')
   const error = [...above.slice(isOwnEntry ? start : start + 1), ...below.slice(0, end < 0 ? undefined : end)]
   const messages = error.filter((line) => !isStackFrame(line) && /Exception|Error|ERROR|FATAL/.test(line))
-  return unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
+  const named = unique(messages.flatMap((line) => listSubjectsOfLine(shortenLogLine(line)))).slice(0, MAX_SUBJECTS)
+  // A property of the JVM says nothing about the setting of Kafka that has made it necessary.
+  if (named.some((subject) => !subject.startsWith('java.')) || messages.some((line) => EXPLAINED_PATTERN.test(line)))
+    return named
+  const settings = findPartSettings(error.filter(isStackFrame))
+  return settings === undefined ? named : [`the settings ${settings}`]
 }

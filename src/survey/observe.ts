@@ -259,13 +259,15 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const reassigning = await completeReassignments(context, discovered, { brokers, partitions })
     const isStalled = async (id: number) =>
       wants('stalls') && listStillLagging(context, (await pendingDetails).lagging).some(({ broker }) => broker === id)
+    const withCutOff = findCutOffBrokers(context, discovered, brokers)
     const [nodes, coordination, checkedBrokers, details, registry, disagreements] = await Promise.all([
       readLogSignals(context, discovered.members, brokers, isStalled),
-      checkControllerActs(context, discovered, brokers)
+      withCutOff
+        .then((each) => checkControllerActs(context, discovered, each))
         .then((each) => checkControllersLead(context, discovered.members, each))
         .then((each) => checkControllerCertificates(context, { ...discovered, brokers, coordination: each })),
-      findFlappingBrokers(context, discovered, brokers, partitions)
-        .then((each) => findCutOffBrokers(context, discovered, each))
+      withCutOff
+        .then((each) => findFlappingBrokers(context, discovered, each, partitions))
         .then((each) => findHungBrokers(context, { ...discovered, reassigning }, each)),
       pendingDetails,
       pendingRegistry,

@@ -97,7 +97,9 @@ const checkNewBrokers: StallCheck = (facts) => {
   const ignored = facts.registrations.find(
     ({ id, since }) =>
       isOverdue(facts, since) &&
-      facts.brokers.some((broker) => broker.id === id && broker.uninformed === true) &&
+      facts.brokers.some(
+        (broker) => broker.id === id && broker.uninformed === true && broker.failingAddress === undefined,
+      ) &&
       (!facts.metadata.brokers.some((broker) => broker.id === id) ||
         (findRowInService(facts, id)?.isr.length ?? 0) > 1),
   )

@@ -94,7 +94,7 @@ const addFirstErrors = ({ startErrors = [] }: ClusterNode, cause: string): strin
 export const addStartErrors = (node: ClusterNode, cause: string): string => {
   const quoted = addFirstErrors(node, cause)
   const missing = (node.errorSubjects ?? []).filter((subject) => !quoted.includes(subject.replace(/^port /, '')))
-  return missing.length === 0 ? quoted : `${quoted} (the error names ${missing.join(', ')})`
+  return missing.length === 0 ? quoted : `${quoted} (the error concerns ${missing.join(', ')})`
 }
 
 /** Whether the node has exited because it did not reach the quorum, and has logged no reason for that. */

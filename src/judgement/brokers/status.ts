@@ -151,10 +151,13 @@ const describePlatformCause = (node: ClusterNode | undefined): string => {
 export const computeUptime = (survey: Survey, node: ClusterNode): number | null =>
   node.startedAt.known && node.startedAt.value !== null ? survey.takenAt - node.startedAt.value : null
 
-const explainMissingMetadata = ({ cutOffFromController: controller }: SurveyedBroker): string =>
-  controller === undefined
+const explainMissingMetadata = ({ cutOffFromController: controller, failingAddress }: SurveyedBroker): string => {
+  if (failingAddress !== undefined)
+    return `the controller, broker ${controller}, does not reach it at ${failingAddress}, its address in advertised.listeners`
+  return controller === undefined
     ? 'it needs a restart. If that does not help, check the network between the controller and this broker'
     : `the controller, broker ${controller}, logs that its connections to it time out. The likely cause is the network`
+}
 
 /** Returns a clause that quotes the error that a running broker repeats in its log, or null if there is none. */
 export const describeRepeatedError = ({ name, repeatedErrors: [first] = [] }: ClusterNode): string | null =>
@@ -176,7 +179,7 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
     if (broker.uninformed !== true || uptime === null)
       return { status: 'up', because: `${name} runs, is registered and answers` }
-    if (isJustStarted)
+    if (isJustStarted && broker.failingAddress === undefined)
       return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
     const because =
       `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: ` +

@@ -3,7 +3,7 @@
 // a failed log directory, partitions that have no leader, refuse writes or lag, hanging transactions, and a Kubernetes
 // operator that does not run or that kdr has left paused.
 
-import { unique } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { advise, asNext, kdr, kdrNext, type Message, shellLine } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
@@ -15,6 +15,7 @@ import {
   formatPartition,
   getEffectiveMinIsr,
   listElectableReplicas,
+  MIN_ISR_KEY,
   type PartitionRow,
   type PartitionTable,
   parsePartition,
@@ -195,6 +196,10 @@ const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
   'every write with acks=all: ' +
   `${joinTruncated(listTopicNames(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
 
+const LOWER_DEFAULT_ADVICE =
+  'these topics take min.insync.replicas from the file of the brokers. Correct it there, and for the running brokers ' +
+  '(kafka-configs --alter --entity-type brokers --entity-default --add-config min.insync.replicas=1). Otherwise'
+
 const adviseMoreReplicas = (topics: readonly string[]): string =>
   `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
   'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
@@ -221,7 +226,10 @@ const checkTooFewReplicas = (survey: Survey): RuleResult => {
 
   if (refusing.length > 0) {
     const match = ruleMatches(AT_RISK, describeTooFewReplicas(refusing), survey.partitions.by)
-    return { ...match, advice: adviseMoreReplicas(listTopicNames(refusing)), doNot: [NO_USELESS_RESTART] }
+    const topics = listTopicNames(refusing)
+    const isInherited = topics.every((topic) => table.topic(topic)?.leftToNodes?.includes(MIN_ISR_KEY))
+    const advice = compact([isInherited && LOWER_DEFAULT_ADVICE, adviseMoreReplicas(topics)]).join(' ')
+    return { ...match, advice, doNot: [NO_USELESS_RESTART] }
   }
   if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)
   return table.size === 0

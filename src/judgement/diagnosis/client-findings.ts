@@ -35,6 +35,7 @@ import { listHangingTransactions } from './hanging-transactions.ts'
 import { refusesWrites } from './rules.ts'
 import { describeServingErrors } from './serving-errors.ts'
 import { describeStuckDeletions } from './stuck-deletions.ts'
+import { describeTightLimits } from './tight-limits.ts'
 import { NO_USELESS_RESTART } from './warnings.ts'
 
 type ClientFindingKind =
@@ -50,6 +51,7 @@ type ClientFindingKind =
   | 'idle-group-outside-log'
   | 'internal-topic-not-creatable'
   | 'deletion-stuck'
+  | 'tight-limit'
 
 export interface ClientFinding {
   readonly kind: ClientFindingKind
@@ -459,6 +461,9 @@ export const judgeClients = (
     outside && findIdleGroups(outside.idle, commands),
     ...uncreatable,
     findStuckDeletions(survey),
+    ...describeTightLimits(survey, view).map(
+      (limit): ClientFinding => ({ kind: 'tight-limit', ...limit, command: null }),
+    ),
   ])
   return { findings, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
 }

@@ -10,9 +10,13 @@ import { type DiagnosisTableRule, RULE_NOT_APPLICABLE, type RuleResult, ruleMatc
 
 const AT_RISK = 'at-risk'
 
+const UNREACHED_LEADER_PATTERN = /could not be established|UnknownHost|Connection to \S+ \(id: .{0,100} failed/
+
 const adviseOnFetcher = (broker: number, error: string): Message => {
   if (isExpiredCertificate(error))
     return advise`renew the certificates between the brokers. Then restart each broker in turn: ${kdr('recover', 'single-broker', '--broker', 'ID')}`
+  if (UNREACHED_LEADER_PATTERN.test(error))
+    return `check advertised.listeners of the leader that the error names, and the network between it and broker ${broker}`
   return /Authoriz/i.test(error)
     ? 'give the principal of the brokers the permission ClusterAction on the cluster (kafka-acls), or add it to super.users'
     : `read the log of broker ${broker}, and repair its connection to the other brokers`

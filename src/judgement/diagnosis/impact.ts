@@ -124,6 +124,7 @@ const POSSIBLY_HARMLESS: ReadonlySet<ClientFinding['kind']> = new Set([
   'idle-group-outside-log',
   'internal-topic-not-creatable',
   'deletion-stuck',
+  'tight-limit',
 ])
 
 /** Describes the impact when no partition lacks a leader or a replica. */

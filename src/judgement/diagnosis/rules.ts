@@ -288,7 +288,10 @@ const adviseOnCutOffBrokers = (facts: DiagnosisFacts): string | null => {
   const isOnlyCause = controllers.length === down.length && down.every((id) => facts.status.get(id)?.status === 'hung')
   // `adviseNetworkCheck` is written for followers and leaders. Here the controller takes the place of the leader.
   const links = down.map((broker) => ({ broker, row: { leader: controllers[0] ?? -1 } }))
-  return down.length > 0 && isOnlyCause ? `${adviseNetworkCheck(links)}. If the network works, restart with` : null
+  if (down.length === 0 || !isOnlyCause) return null
+  return down.every((id) => findBrokerById(facts.survey, id)?.failingAddress !== undefined)
+    ? `correct advertised.listeners of ${nameBrokers(down)}, or end the program or the firewall that blocks that port. Then restart with`
+    : `${adviseNetworkCheck(links)}. If the network works, restart with`
 }
 
 /** Returns the repair by hand if only hung brokers are down, and the guard `min-isr` would refuse their stop. */

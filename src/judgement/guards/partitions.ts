@@ -45,7 +45,7 @@ import {
 } from '../findings.ts'
 import { isFencedWithoutQuorum } from '../quorum/expired.ts'
 import { adviseBrokerCures, staysOutOfService } from '../starts/cures.ts'
-import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
+import { isMisadvertised, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import { defineGuard, type Refusals } from './define.ts'
 
 /** The facts that every guard of a broker needs. The platform and the disks give them while no broker answers. */
@@ -164,6 +164,18 @@ const adviseOnFailedLogDirs = (
   )
 }
 
+/** Followers cannot copy from a leader that advertises a wrong address, so waiting for them does not help. */
+const adviseOnMisadvertisedLeader = (
+  now: BrokerSurvey,
+  { broker }: BrokerTarget,
+  belowMinIsr: readonly PartitionRow[],
+): string | null => {
+  const isLeftAlone = belowMinIsr.some(({ leader, isr, replicas }) => leader === broker && isr.length < replicas.length)
+  return isLeftAlone && now.brokers.value.some((each) => each.id === broker && isMisadvertised(each))
+    ? `waiting does not help, because no follower reaches broker ${broker}. Correct its advertised.listeners, and restart it by hand, cleanly. Its partitions pause meanwhile`
+    : null
+}
+
 /** Refuses if the stop would leave a partition below its min ISR. The `absent` brokers do not count as in sync. */
 const checkMinIsr = (
   now: BrokerSurvey,
@@ -200,7 +212,9 @@ const checkMinIsr = (
     MIN_ISR_GUARD,
     `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`,
     names,
-    adviseOnFailedLogDirs(now, table, target, belowMinIsr) ?? instead,
+    adviseOnFailedLogDirs(now, table, target, belowMinIsr) ??
+      adviseOnMisadvertisedLeader(now, target, belowMinIsr) ??
+      instead,
     { force },
   )
 }

@@ -427,6 +427,10 @@ export const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker)
       detail: `${member} is ${state}`,
       fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}`,
     }
+  // If this is the only broker, the partitions stay unread for as long as the controller does not reach it.
+  const unreached =
+    findBrokerById(now, broker)?.failingAddress === undefined ? null : findMissingMetadataReason(now, broker)
+  if (unreached !== null) return { state: 'under-way', detail: unreached, fatalReason: unreached }
   if (!hasFacts(now, 'partitions', 'brokers'))
     return { state: 'unknown', detail: explainUnread(now, 'partitions', 'brokers').unknown }
 

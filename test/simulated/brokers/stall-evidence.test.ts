@@ -165,6 +165,16 @@ describe('a broker that no controller has reached', () => {
   })
 
   it.each([
+    'WARN [Controller id=1, targetBrokerId=2] Connection to node 2 (/127.0.0.1:14206) could not be established.',
+    'WARN [RequestSendThread controllerId=1] Controller 1 epoch 2 fails to send request (type: UpdateMetadataRequest) ' +
+      'to broker 127.0.0.1:14206 (id: 2 rack: null). Reconnecting to broker.',
+  ])('gets the advice to correct its address or to free its port after: %s', async (line) => {
+    const { because, instead } = await diagnose([line])
+    expect(because).toContain('does not reach it at 127.0.0.1:14206, its address in advertised.listeners')
+    expect(spellCommands(instead)).toMatch(/^correct advertised.listeners of broker 2.*single-broker --broker 2/)
+  })
+
+  it.each([
     ['concern another broker', formatTimeout(3), 0],
     ['are old', formatTimeout(2), minutes(5)],
   ])("gets the advice to restart if the controller's timeouts %s", async (_, lines, ago) => {

@@ -273,7 +273,12 @@ describe('diagnosis of internal topics', () => {
     async (factor, findings) => {
       const simulation = await openCluster()
       const configs: KafkaReader['configs'] = async (_, names, keys) =>
-        new Map(names.map((name) => [name, known(new Map(keys.map((key) => [key, factor])), 'test')]))
+        new Map(
+          names.map((name) => [
+            name,
+            known(new Map(keys.map((key) => [key, key.startsWith('transaction.state') ? factor : null])), 'test'),
+          ]),
+        )
       expect(summarize(await diagnose(simulation, { kafka: { configs } }))).toEqual(['healthy', ...findings])
     },
   )

@@ -1,10 +1,12 @@
 // Reads topics and partitions with Metadata requests: the table of all partitions, the topics for a backup, or a few
 // named topics. Metadata omits topics that kdr may not describe, so this file also checks that none is hidden. A value
 // that cannot be read is unknown, never assumed.
+
 import { randomBytes } from 'node:crypto'
 import { inChunks, unique } from '../../../collections.ts'
 import { errorMessage, onCode, unlessAborted } from '../../../errors.ts'
 import { toMissingSetting } from '../../../model/capabilities.ts'
+import { TOPIC_BATCH_LIMIT } from '../../../model/client-limits.ts'
 import { LOAD_MARKER_KEYS, showsLoadMarker } from '../../../model/contents.ts'
 import { type Known, known, unknown, unknownBecause } from '../../../model/known.ts'
 import {
@@ -202,6 +204,7 @@ const POLICY_KEYS = unique([
   UNCLEAN_ELECTION_KEY,
   CLEANUP_POLICY_CONFIG,
   TIERING_CONFIG,
+  TOPIC_BATCH_LIMIT.key,
   ...LOAD_MARKER_KEYS,
 ])
 const TOPICS_PER_REQUEST = 1000
@@ -229,10 +232,12 @@ const parsePolicies = (answer: TopicPoliciesResult, source: string, minIsrCapped
   const unclean = answer.values.get(UNCLEAN_ELECTION_KEY)
   const cleanup = answer.values.get(CLEANUP_POLICY_CONFIG)
   const tiering = answer.values.get(TIERING_CONFIG)
+  const maxBytes = answer.values.get(TOPIC_BATCH_LIMIT.key)
   return {
     minIsrCapped,
     leftToNodes: NODE_DEFAULT_KEYS.filter((key) => !answer.shared.includes(key)),
     ...(tiering != null && { isTiered: tiering === 'true' }),
+    ...(maxBytes != null && { maxMessageBytes: Number(maxBytes) }),
     // A restore marks a topic in its settings for as long as it loads records into it.
     ...(showsLoadMarker(answer.values) && { isLoading: true }),
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : toMissingSetting(MIN_ISR_KEY, source),

@@ -17,6 +17,9 @@ import {
   changeZooKeeper,
   makeHealthySurvey,
   makeNode,
+  makeRow,
+  makeTable,
+  makeTopic,
   UNKNOWN_VALUE,
   withDeadBroker,
 } from '../../../helpers/survey.ts'
@@ -85,7 +88,15 @@ describe('an error exit', () => {
         'Caused by: java.lang.IllegalStateException: not possible',
       ]),
     )
-    expect(because).toContain(`not possible (the error names ${subject})`)
+    expect(because).toContain(`not possible (the error concerns ${subject})`)
+  })
+
+  it.each([
+    ['4.3.1-keystore', /CERTIFICATE entries in PEM file.*\/keystore\.pem/],
+    ['3.9-no-jaas', /JAAS configuration.*concerns the settings sasl\.\* or listener\.security\.protocol\.map/],
+    ['4.3.1-no-remote-class', /NullPointerException \(the error concerns the settings remote\.log\.\*\)/],
+  ])('names the file, or the settings of the part of Kafka that has failed: %s', (log, because) => {
+    expect(diagnose(crash(readLog(log))).because).toMatch(because)
   })
 })
 
@@ -142,4 +153,15 @@ describe('the znode /migration after a rollback', () => {
     })
     expect(classifyQuorumFailure(survey)).toMatchObject({ hint: expect.stringContaining('delete /k/migration') })
   })
+})
+
+it.each([
+  [['min.insync.replicas'], /^these topics take min.insync.replicas from the file of the brokers.*--entity-default/],
+  [[], /^give orders more replicas/],
+])('advises on a min ISR above the replicas where it is set (%j)', (leftToNodes, instead) => {
+  const partitions = makeTable(
+    [makeTopic('orders', { minIsr: asKnown(4), leftToNodes })],
+    [makeRow('orders', 0, [1, 2, 3])],
+  )
+  expect(diagnose({ ...makeHealthySurvey(), partitions }).instead).toMatch(instead)
 })

@@ -1,5 +1,5 @@
 // Each rule that protects the partitions of a broker that stops or starts. The target is always broker 1.
-import { describe } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import {
   minIsrGuard,
   noEmptyDiskLeaderGuard,
@@ -370,4 +370,11 @@ describe('making room on a full disk', () => {
       'UNCLEAN waits:',
     ],
   ])
+})
+
+it('does not advise waiting for followers that cannot reach their leader', () => {
+  const alone = withOrders(makeHealthySurvey(), [{ leader: 1, isr: [1] }])
+  const advise = (now: Survey) => minIsrGuard().check(now, ONE)[0]?.instead
+  expect(advise(alone)).toMatch(/^wait until/)
+  expect(advise(changeBroker(alone, 1, { advertised: asKnown(false) }))).toMatch(/advertised\.listeners.* by hand/)
 })

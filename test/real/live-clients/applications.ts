@@ -17,20 +17,26 @@ type Library = (typeof LIBRARIES)[number]
 /** A consumer that was refused a topic asks for it again only after 5 min. */
 const CLIENT_TIMEOUT_MS = 400_000
 
-const spawnApplication = ({ java, jvmOptions, appAddress }: LosableNode, library: Library) => {
-  const connection = [`bootstrap.servers=${appAddress}`, 'security.protocol=SASL_PLAINTEXT', 'sasl.mechanism=PLAIN']
+/** Where the applications connect. They log in, unless `isPlaintext` is set. */
+type Listener = Pick<LosableNode, 'java' | 'jvmOptions' | 'appAddress'> & { readonly isPlaintext?: true }
+
+const spawnApplication = ({ java, jvmOptions, appAddress, isPlaintext }: Listener, library: Library) => {
+  const connect = (...login: readonly string[]) => [
+    `bootstrap.servers=${appAddress}`,
+    ...(isPlaintext ? [] : ['security.protocol=SASL_PLAINTEXT', 'sasl.mechanism=PLAIN', ...login]),
+  ]
   if (library === 'java') {
     const login = `sasl.jaas.config=${PLAIN_MODULE} required username="java" password="${LOGIN_PASSWORD}";`
-    return spawn(java, [...jvmOptions, join(import.meta.dirname, 'Application.java'), ...connection, login])
+    return spawn(java, [...jvmOptions, join(import.meta.dirname, 'Application.java'), ...connect(login)])
   }
   const packages = installFromPyPi('confluent-kafka/2.12.2', 'confluent-kafka==2.12.2')
   const login = ['sasl.username=rdkafka', `sasl.password=${LOGIN_PASSWORD}`]
-  const args = [join(import.meta.dirname, 'application.py'), ...connection, ...login]
+  const args = [join(import.meta.dirname, 'application.py'), ...connect(...login)]
   return spawn('python3', args, { env: { ...process.env, PYTHONPATH: packages } })
 }
 
 /** They end with the test. */
-export const createApplications = (node: LosableNode) => {
+export const createApplications = (node: Listener) => {
   const numbers = new Map<string, number[]>()
   const lastErrors = new Map<string, string>()
   const running = new Map<Library, ReturnType<typeof spawnApplication>>()

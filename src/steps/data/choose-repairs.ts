@@ -116,7 +116,7 @@ const resolveRepairs = async (
   const findings = own.filter(({ group }) => named === null || group === named)
   if (described === null || findings.length === 0)
     return {
-      blocked: `kdr knows of no loss that has left ${named === null ? 'a group' : `group ${named}`} beyond a cut`,
+      blocked: `kdr knows of no loss that makes ${named === null ? 'a group' : `group ${named}`} skip records`,
       hint: advise`${kdrNext('assess')} compares the groups with a saved state`,
       nothingToRecover: true,
     }
@@ -136,7 +136,7 @@ const resolveRepairs = async (
   return {
     blocked:
       settled.length === 0
-        ? 'no group that kdr has named is still beyond a cut'
+        ? 'no group that kdr has named is still past the offset at which its log was cut'
         : `run ${joinTruncated(unique(settled.map(({ run }) => run)), 3)} has already set back ` +
           `group ${joinTruncated(unique(settled.map(({ group }) => group)))}`,
     hint: kdr('diagnose'),
@@ -158,6 +158,7 @@ export const chooseRepairs = (named: string | null, readFindings = NO_FINDINGS):
     summary: ({ groups }) => {
       const moved = groups.filter(({ offsets }) => offsets.length > 0)
       const sources = joinTruncated(unique(moved.flatMap((each) => each.sources)), 3)
-      return `${plural(moved.length, 'group')} to set back, by ${sources}: ${joinTruncatedBy(moved, ({ group }) => group)}`
+      const names = joinTruncatedBy(moved, ({ group }) => group)
+      return `${plural(moved.length, 'group')} to set back, by ${sources}: ${names}`
     },
   })

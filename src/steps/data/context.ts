@@ -24,8 +24,8 @@ export interface DataRecoveryOptions {
   /** The run that has left the offsets of the group to the operator. */
   readonly fromRun?: string
   /**
-   * If set, kdr sets back the groups that a loss has left beyond a cut. `baselines` are the saved states and backups with
-   * which `kdr assess` has found further ones. `name` is empty for all groups, and `store` if there is none.
+   * If set, kdr sets back the groups that a loss has left beyond a cut. `baselines` are the saved states and backups
+   * with which `kdr assess` has found further ones. `name` is empty for all groups, and `store` if there is none.
    */
   readonly afterLoss?: { readonly baselines: readonly string[] }
 }

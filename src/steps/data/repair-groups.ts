@@ -171,9 +171,7 @@ const buildReport = (groups: readonly PlannedRepair[], set: readonly OffsetRepai
     ...each.warnings,
     ...(each.suspicion === 'committed-since' ? [describeSuspicion(each)] : []),
     ...(each.offsets.length > (setByGroup.get(each.group)?.length ?? 0)
-      ? [
-          `the offsets or the topics of group ${each.group} have changed during this run, so kdr has left those as they are`,
-        ]
+      ? [`group ${each.group} or its topics have changed during this run, so kdr has left those offsets alone`]
       : []),
   ])
   const status = getBackupStatus({ status: warnings.length === 0 ? 'complete' : 'incomplete', topics: set.length })

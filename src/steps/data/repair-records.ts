@@ -53,7 +53,7 @@ export const adviseOnRepairs = (affected: readonly AffectedGroup[]): readonly Fo
   const listGroups = (isCertain: boolean) =>
     repairable.filter((each) => each.isCertain === isCertain).map(({ group }) => group)
   const groups = listGroups(true)
-  const text = 'stop the consumers that skip new records, and let kdr set them back'
+  const text = 'stop the consumers that skip new records, and let kdr set them back, or do that by hand as shown below'
   return [
     ...(groups.length === 0
       ? []
@@ -62,7 +62,7 @@ export const adviseOnRepairs = (affected: readonly AffectedGroup[]): readonly Fo
   ]
 }
 
-/** Lists the lines that name affected groups. An ending only repeats the check of the groups, if the run got that far. */
+/** Lists the lines that name affected groups. If the run has checked the groups, its ending only repeats that. */
 const selectNamingLines = (lines: readonly JournalLine[]) => {
   const checks = lines.flatMap((line) =>
     line.type === 'step.settled' && line.step === FIND_AFFECTED_STEP_ID ? { at: line.at, named: line.followUps } : [],

@@ -1,6 +1,6 @@
 // A random story of one broker and its backup store: writes, backups, cuts, rollbacks, lost disks, deletions, restores,
-// recoveries and prunes. A ledger judges every diagnosis and every prune. The story calls the operations
-// directly, which keeps it cheap.
+// recoveries and prunes. A ledger judges every diagnosis and every prune, and groups.ts judges the consumer groups. The
+// story calls the operations directly, which keeps it cheap.
 import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
 import type { SimPartition } from '../../src/adapters/simulated/state.ts'
 import { planStorePrune } from '../../src/backup/prune/plan-store.ts'
@@ -31,6 +31,7 @@ import { openPorts } from '../simulated/operations.ts'
 import { startProtect } from '../simulated/protect-setup.ts'
 import { backUpSimulation, composeRestore, DEFAULT_RESTORE_OPTIONS } from '../simulated/restore-setup.ts'
 import { StoryCluster } from './cluster.ts'
+import { StoryGroups } from './groups.ts'
 import { LossLedger } from './ledger.ts'
 import { loseAndReturnDisks } from './returning-disks.ts'
 import { damageAndRecoverTopic, type RecoveryFlags, type RecoveryStage } from './topic-recoveries.ts'
@@ -58,11 +59,14 @@ class LossStory implements RecoveryStage {
   readonly reached = new Set<string>()
   readonly cluster: StoryCluster
   readonly ledger = new LossLedger()
+  readonly groups: StoryGroups
   readonly #store = createMemoryStore()
   readonly #topics: Readonly<Record<string, number>>
   readonly #isWide: boolean
   readonly #hasLosses: boolean
   #snapshot: Snapshot | null = null
+  /** The snapshot also has the offsets of the groups. */
+  #rollBackGroups = () => {}
   /** A restore or a recovery takes as long as all other steps together. */
   #runsLeft: number
   readonly #steps: number
@@ -74,6 +78,7 @@ class LossStory implements RecoveryStage {
     this.#isWide = seed % 4 === 3
     this.#topics = this.#isWide ? { orders: 2, [WIDE_TOPIC]: 8 } : LASTING_TOPICS
     this.cluster = new StoryCluster(seed, this.#topics)
+    this.groups = new StoryGroups(seed, this, Object.keys(this.#topics))
   }
 
   tell(kind: string, detail = ''): void {
@@ -84,6 +89,7 @@ class LossStory implements RecoveryStage {
   async #write(least = 0): Promise<void> {
     for (const partition of this.cluster.listPartitions())
       await this.cluster.append(partition, this.cluster.random.between(least, 4))
+    this.groups.consume()
     this.tell('write', this.cluster.describeLogs())
   }
 
@@ -127,6 +133,7 @@ class LossStory implements RecoveryStage {
 
   /** Takes the tail of some logs under a new leader epoch, as an unclean election or a power cut does. */
   async #cut(): Promise<void> {
+    await this.groups.saveBaseline()
     const all = this.cluster.listPartitions()
     const hit = this.cluster.isDrawn(0.2) ? all : [this.cluster.pick(all)]
     for (const partition of hit) {
@@ -145,6 +152,7 @@ class LossStory implements RecoveryStage {
   #takeSnapshot(): void {
     const toEntry = (one: SimPartition) => [one, { end: this.cluster.getLog(one).end, epoch: one.epoch }] as const
     this.#snapshot = new Map(this.cluster.listPartitions().map(toEntry))
+    this.#rollBackGroups = this.groups.copyOffsets()
     this.tell('snapshot')
   }
 
@@ -156,6 +164,7 @@ class LossStory implements RecoveryStage {
       partitions.flatMap((one) => (snapshot.has(one) ? this.cluster.read(one, snapshot.get(one)?.end) : [])),
       vanished.flatMap((partition) => this.cluster.read(partition)),
     )
+    this.#rollBackGroups()
     for (const { topic } of vanished) deleteSimTopic(this.cluster.simulation.state, topic.name)
     const [before, after] = [this.cluster.random.between(0, 1), this.cluster.pick([0, 0, 2])]
     for (const [partition, { end, epoch }] of snapshot) {
@@ -195,6 +204,7 @@ class LossStory implements RecoveryStage {
     const [topic, before] = [partition.topic.name, this.cluster.random.between(start, end)]
     if (this.ledger.hasOpenLoss(topic)) return
     this.ledger.remove(this.cluster.read(partition, start, before))
+    this.groups.forgo(this.cluster.read(partition, start, before))
     await this.cluster.deleteRecords(partition, before)
     this.#snapshot = null
     this.tell('expiry', this.cluster.describeLogs())
@@ -227,12 +237,15 @@ class LossStory implements RecoveryStage {
     const offsets = this.cluster.pick(['auto', 'mapped'] as const)
     const choices = { ...defaults, topics: compact([topic]), existing: 'recreate' as const, offsets }
     const before = this.cluster.readAll()
-    const { exit } = await restore({ backup: name, choices }, (await this.#connect()).ports)
+    const result = await restore({ backup: name, choices }, (await this.#connect()).ports)
     this.tell(
       topic === undefined ? 'restore' : 'restore of a topic',
       `${name} ${topic ?? ''} ${this.cluster.describeLogs()}`,
     )
-    if (exit !== 'ok') this.problems.push(`the restore has ended with ${exit}`)
+    // A restore that continues in a topic leaves a group that has other offsets than the backup to the operator.
+    const leavesGroups = await this.groups.followEnding(result, this.#store)
+    const isExplained = leavesGroups && result.verdict.shortfalls.every(({ what }) => what.includes('the offsets of'))
+    if (result.exit !== 'ok' && !isExplained) this.problems.push(`the restore has ended with ${result.exit}`)
 
     const present = new Set(this.cluster.readAll().map(({ value }) => value))
     this.ledger.remove(before.filter(({ value }) => !present.has(value)))
@@ -245,8 +258,10 @@ class LossStory implements RecoveryStage {
     const listBackups = async () => (await scanBackupStore(this.#store, NO_ABORT)).backups.map((backup) => backup.name)
     const [known, live] = [await listBackups(), this.cluster.readAll(name)]
     const data = { store: 'memory', name, backup: null, toTime: null, ...flags }
-    const { exit, why } = await recover({ scenario: topicScenario, choices: { data } }, (await this.#connect()).ports)
+    const result = await recover({ scenario: topicScenario, choices: { data } }, (await this.#connect()).ports)
+    const { exit, why } = result
     for (const copy of await listBackups()) if (!known.includes(copy)) this.ledger.addBackup(copy, false, live)
+    await this.groups.followEnding(result, this.#store)
     // A recovery is incomplete if records were purged or deleted before a backup had them.
     return exit === 'ok' || exit === 'backupIncomplete' ? null : `${exit}: ${why}`
   }
@@ -262,6 +277,7 @@ class LossStory implements RecoveryStage {
 
   async #loseDisks(): Promise<void> {
     this.#snapshot = null
+    await this.groups.saveBaseline()
     await loseAndReturnDisks(this, WIDE_TOPIC)
   }
 
@@ -304,6 +320,7 @@ class LossStory implements RecoveryStage {
   /** After a loss, either the operator looks first, or the scheduled backup does. */
   async notice(): Promise<void> {
     await this.cluster.simulation.clock.sleep(minutes(1))
+    await this.groups.repairAfterLoss()
     await (this.cluster.isDrawn(0.5)
       ? this.#diagnose()
       : this.backUp(this.cluster.pick(['full', 'full', 'incremental'])))
@@ -344,6 +361,7 @@ class LossStory implements RecoveryStage {
       await this.cluster.simulation.clock.sleep(minutes(1))
       await this.#live()
       await this.#drawStep()()
+      this.groups.judge()
     }
     if (this.problems.length > 0) return
     if (this.#hasLosses) return void (await this.prune())

@@ -4,12 +4,17 @@ import { deleteSimTopic } from '../../src/adapters/simulated/controller.ts'
 import type { DataRecoveryOptions } from '../../src/steps/data/context.ts'
 import { minutes } from '../../src/units.ts'
 import type { EpisodeStage } from './cluster.ts'
+import type { StoryGroups } from './groups.ts'
 import type { LedgerRecord } from './ledger.ts'
 
 export type RecoveryFlags = Partial<Pick<DataRecoveryOptions, 'toTime' | 'restorePurged'>>
 
 export interface RecoveryStage extends EpisodeStage {
-  /** Runs `kdr recover topic`. Returns why it has refused or failed, or null if it has loaded the topic. */
+  readonly groups: StoryGroups
+  /**
+   * Runs `kdr recover topic`, and the commands of its ending. Returns why it has refused or failed, or null if it has
+   * loaded the topic.
+   */
   recover(topic: string, flags: RecoveryFlags): Promise<string | null>
 }
 
@@ -26,7 +31,7 @@ const writeTo = async ({ cluster }: EpisodeStage, topic: string): Promise<void> 
 }
 
 /** Returns null if no backup has a purged record. */
-const purge = async (stage: EpisodeStage, topic: string): Promise<Repair | null> => {
+const purge = async (stage: RecoveryStage, topic: string): Promise<Repair | null> => {
   const { cluster, ledger } = stage
   const before = ledger.selectRecoverable(cluster.readAll(topic))
   const purged: LedgerRecord[] = []
@@ -39,7 +44,10 @@ const purge = async (stage: EpisodeStage, topic: string): Promise<Repair | null>
   ledger.purge(purged)
   if (cluster.isDrawn(0.7)) await writeTo(stage, topic)
   stage.tell('purge', cluster.describeLogs())
-  if (ledger.selectRecoverable(purged).length === 0) return null
+  const recoverable = ledger.selectRecoverable(purged)
+  stage.groups.forgo(purged.filter((record) => !recoverable.includes(record)))
+  stage.groups.consume()
+  if (recoverable.length === 0) return null
 
   if (cluster.isDrawn(0.2)) await stage.backUp(cluster.pick(['full', 'incremental']))
   const wanted = [...before, ...cluster.readAll(topic)]
@@ -47,13 +55,14 @@ const purge = async (stage: EpisodeStage, topic: string): Promise<Repair | null>
 }
 
 /** Scheduled backups and prunes may run before the operator notices the deletion. */
-const remove = async (stage: EpisodeStage, topic: string): Promise<Repair> => {
+const remove = async (stage: RecoveryStage, topic: string): Promise<Repair> => {
   const { cluster, ledger } = stage
   const [before, partitions] = [cluster.readAll(topic), cluster.listPartitions(topic).length]
   const recoverable = ledger.selectRecoverable(before)
   deleteSimTopic(cluster.simulation.state, topic)
   if (cluster.isDrawn(0.4)) await cluster.createTopic(topic, cluster.pick([1, partitions]))
   stage.tell('deletion by mistake', cluster.describeLogs())
+  stage.groups.consume()
   if (cluster.isDrawn(0.4)) {
     await stage.backUp('full')
     await stage.prune()
@@ -62,11 +71,12 @@ const remove = async (stage: EpisodeStage, topic: string): Promise<Repair> => {
 }
 
 /** `toTime` is an earlier time to go back to. Without it, only the records that this function writes are bad. */
-const writeBadRecords = async (stage: EpisodeStage, topic: string, toTime?: number): Promise<Repair> => {
+const writeBadRecords = async (stage: RecoveryStage, topic: string, toTime?: number): Promise<Repair> => {
   const { cluster } = stage
   const time = toTime ?? cluster.simulation.clock.now()
   await writeTo(stage, topic)
   stage.tell('bad writes', cluster.describeLogs())
+  stage.groups.consume()
   const all = cluster.readAll(topic)
   return {
     kind: 'recovery to a time',

@@ -36,6 +36,8 @@ it.runIf(process.env['KDR_SEED'] === undefined && COUNT >= STORIES)('plays every
     'deletion by mistake',
     'expiry',
     'full backup',
+    'group set back after a loss',
+    'group set back by an ending',
     'incremental backup',
     'leader change',
     'lost disks',

@@ -461,9 +461,7 @@ export const judgeClients = (
     outside && findIdleGroups(outside.idle, commands),
     ...uncreatable,
     findStuckDeletions(survey),
-    ...describeTightLimits(survey, view).map(
-      (limit): ClientFinding => ({ kind: 'tight-limit', ...limit, command: null }),
-    ),
+    ...describeTightLimits(survey, view).map((limit): ClientFinding => ({ kind: 'tight-limit', ...limit })),
   ])
   return { findings, notSeen: diagnosis.verdict === 'unknown' ? [] : listUnseenGroups(survey, view) }
 }

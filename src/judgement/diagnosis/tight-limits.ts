@@ -1,6 +1,7 @@
 // Describes the settings that refuse a client with default settings. The clients may be set up for them, so this changes
 // no verdict.
 import { compact, joinTruncated, omitUndefined } from '../../collections.ts'
+import { kdr } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { CLIENT_LIMITS, type ClientLimit, TOPIC_BATCH_LIMIT } from '../../model/client-limits.ts'
 import type { ClientView } from '../../model/client-view.ts'
@@ -22,7 +23,8 @@ const describeBrokerLimit = (limit: NumericLimit, { brokerLimits }: ClientView) 
     tight[0] && {
       names: brokers.map(String),
       text: `${limit.key} is ${tight[0].value} on ${nameBrokers(brokers)}, so ${limit.effect}`,
-      advice: `${adviseOnLimit(limit)}.`,
+      advice: `${adviseOnLimit(limit)}. A change in the file of a broker needs its restart:`,
+      command: kdr('recover', 'single-broker', '--broker', tight[0].broker),
     }
   )
 }
@@ -38,6 +40,7 @@ const describeTopicLimit = ({ partitions }: Survey) => {
       names,
       text: `${limit.key} is ${tight[0].maxMessageBytes} for ${joinTruncated(names)}, so ${limit.effect}`,
       advice: `${adviseOnLimit(limit)}. A topic without that setting has message.max.bytes of the brokers.`,
+      command: null,
     }
   )
 }

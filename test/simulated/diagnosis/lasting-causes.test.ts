@@ -88,6 +88,8 @@ it.each([
   const { diagnosis, clients } = await readDiagnosisView(simulation)
   expect(diagnosis.verdict).toBe('healthy')
   expect(clients.findings.map(({ text }) => text)).toEqual(texts.map((text) => expect.stringMatching(text)))
+  for (const { text, command } of clients.findings.filter(({ names }) => names[0] === '2'))
+    expect(command, text).toContain('kdr recover single-broker --broker 2')
   expect(clients.findings.some(needsRepair)).toBe(false)
 })
 

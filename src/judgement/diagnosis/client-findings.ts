@@ -5,7 +5,7 @@
 // verdict in only one case: a consumer group has members, but its committed offset stays outside the log, which means
 // before the log start offset or after the log end offset.
 import { compact, groupBy, unique } from '../../collections.ts'
-import { joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
+import { advise, joinAdvice, kdr, type Message, spellCommands } from '../../model/advice.ts'
 import { nameBrokers } from '../../model/broker-names.ts'
 import { findLack } from '../../model/capabilities.ts'
 import { type ClientView, COORDINATOR_TOPICS, type GroupSample } from '../../model/client-view.ts'
@@ -59,7 +59,7 @@ export interface ClientFinding {
   readonly names: readonly string[]
   readonly text: string
   /** What to do, or null if the next command of the diagnosis repairs the problem. */
-  readonly advice: string | null
+  readonly advice: Message | null
   /** The shell line that the advice leads to. */
   readonly command: Message | null
 }
@@ -183,6 +183,12 @@ const adviseOffsetReset = (
   return { effect, command: commands.kafka('kafka-consumer-groups', args) }
 }
 
+/** Puts the better repair first for a group that a cut has left beyond the end: it reads fewer records twice. */
+const withLossRepair = (first: CommittedPosition, advice: string): Message =>
+  classifyOffset(first) === 'beyond-end'
+    ? advise`If a recovery has reported a loss, use ${kdr('recover', 'offsets', '--after-loss')} instead of the following. ${advice}`
+    : advice
+
 const describeOtherGroups = (names: readonly string[]): string =>
   names.length > 1 ? `. The same holds for ${joinTruncated(names.slice(1), MAX_NAMES)}` : ''
 
@@ -201,7 +207,7 @@ const findStuckGroups = (stuck: readonly WatchedPosition[], commands: KafkaComma
     text:
       `a consumer group with members stays outside the log: ${describePosition(first)}` +
       `${describeOtherGroups(names)}${doubt}`,
-    advice: `Stop the consumers of ${first.group}, then set the group ${effect}:`,
+    advice: withLossRepair(first, `Stop the consumers of ${first.group}, then set the group ${effect}:`),
     command,
   }
 }
@@ -224,7 +230,10 @@ const findResettingGroups = (
     kind: 'group-may-reset',
     names,
     text: `a consumer group with members is outside the log: ${describePosition(first)}${describeOtherGroups(names)}`,
-    advice: `Consumers with a reset policy continue by themselves. If they fail, stop them and set the group ${effect}:`,
+    advice: withLossRepair(
+      first,
+      `Consumers with a reset policy continue by themselves. If they fail, stop them and set the group ${effect}:`,
+    ),
     command,
   }
 }
@@ -240,7 +249,7 @@ const findIdleGroups = (positions: readonly CommittedPosition[], commands: Kafka
     kind: 'idle-group-outside-log',
     names,
     text: `${count} outside the log: ${joinTruncated(names, MAX_NAMES)}`,
-    advice: `If a consumer fails at its start, set its group ${effect}:`,
+    advice: withLossRepair(first, `If a consumer fails at its start, set its group ${effect}:`),
     command,
   }
 }

@@ -138,6 +138,7 @@ describe('diagnosis of consumer groups', () => {
       const command = `--reset-offsets --group billing --topic orders:0 --to-earliest --execute`
       expect(await readScreen(view)).toContain(text)
       expect(await readScreen(view)).toContain(`${command} Next: do the above`)
+      expect((await readScreen(view)).includes('kdr recover offsets --after-loss')).toBe(offset === 500n)
       expect(toDiagnosisJson(view)).toMatchObject({
         impact: { level: 'affected' },
         next: [],

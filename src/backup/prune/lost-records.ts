@@ -7,6 +7,7 @@ import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
 import { findTruncatedTopics, isNotedAgainst, listBackupsToCompare } from '../choose/truncations.ts'
 import type { BackupManifest } from '../format/manifest.ts'
+import { isSavedCopy } from '../read/chain-ids.ts'
 import { linkBackups } from '../read/links.ts'
 import {
   isOpenReset,
@@ -17,7 +18,7 @@ import {
 } from '../resets/noted-losses.ts'
 import { getRestoredUntil, listSettlingNotes, type ResetNote, readAllNotes } from '../resets/notes.ts'
 import { isUserTopic, selectStateBackups } from '../resets/states.ts'
-import type { InventoriedBackup } from './inventory.ts'
+import { groupIntoChains, type InventoriedBackup } from './inventory.ts'
 import { findUnreturnedRecords } from './unreturned-records.ts'
 import { findUnsavedRestores, listAbandonedTopics, type UnsavedRestore } from './unsaved-restores.ts'
 
@@ -167,6 +168,35 @@ const listHolds = (
   return holds
 }
 
+/**
+ * A held chain may lack the very records that were lost, if its full backup could not read them. So the last earlier
+ * chain with a complete copy of that topic stays for as long.
+ */
+const holdCompleteCopies = (
+  inventory: readonly InventoriedBackup[],
+  holds: readonly LossHold[],
+): readonly LossHold[] => {
+  const chains = holds.length === 0 ? [] : groupIntoChains(inventory).chains.filter(({ full }) => !isSavedCopy(full))
+  return holds.flatMap((hold) => {
+    const full = chains.find(({ backups }) => backups.some(({ name }) => name === hold.backup))?.full
+    if (full === undefined) return []
+    const earlier = chains.filter((chain) => parseInstant(chain.full.date) < parseInstant(full.date))
+    const lost = hold.topics && new Set([...hold.topics.map(({ topic }) => topic), ...(hold.deferred ?? [])])
+    const saved = inventory.find(({ backupManifest }) => backupManifest.name === full.name)?.topics ?? []
+    return [...saved].flatMap(([key, { topic, missing }]): LossHold | [] => {
+      const hasGap = [...missing.values()].some(({ ranges }) => ranges.some(([from, to]) => from < to))
+      if (!hasGap || lost?.has(topic) === false) return []
+      const whole = earlier.findLast(
+        (chain) =>
+          chain.full.cluster_id === full.cluster_id &&
+          chain.copies.get(key)?.some(({ coverage }) => coverage.missing.size === 0),
+      )
+      const why = `it may have lost records of ${topic} that ${full.name} could not read`
+      return whole === undefined ? [] : { ...hold, backup: whole.full.name, why, isOpenReset: false }
+    })
+  })
+}
+
 const holdRestoredRecords = (backup: string): LossHold => ({
   backup,
   why: 'its records are back in the cluster, but no newer complete backup has them yet',
@@ -225,5 +255,11 @@ export const findLossHolds = async (
     const topics = listAbandonedTopics(inventory, backup, restores)
     return topics.length === 0 ? [] : holdAbandonedRecords(backup, topics)
   })
-  return [...holds, ...restored.map(holdRestoredRecords), ...lastCopies, ...holdBeforeUnreadable(inventory)]
+  return [
+    ...holds,
+    ...holdCompleteCopies(inventory, holds),
+    ...restored.map(holdRestoredRecords),
+    ...lastCopies,
+    ...holdBeforeUnreadable(inventory),
+  ]
 }

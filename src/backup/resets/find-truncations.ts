@@ -4,11 +4,12 @@ import { groupBy, sumBy } from '../../collections.ts'
 import type { Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { RestoreArchive } from '../restore/options.ts'
+import { hasUnreadOffsets, listStoredPartitions } from '../restore/stored-partitions.ts'
 import { type BaselineSearch, listBaselines, toRestoreBaseline } from './baselines.ts'
 import { isReset, judgeNotedLoss, listLeftTopics, listNotedLosses, type NotedLoss } from './noted-losses.ts'
 import type { ResetNote, ShrunkenTopic } from './notes.ts'
 import { judgeLostTopic, mapLostOffsets, omitReturnedLogs, selectLostLogs } from './remaining-loss.ts'
-import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics } from './returned-records.ts'
+import { checkReturnedRecords, listBackedUpLogs, mapPresentTopics, type ReturnedLog } from './returned-records.ts'
 import { type LeaderPorts, measureTruncation, openChainUnlessDamaged } from './shrunken-logs.ts'
 
 export interface TruncationSearch extends BaselineSearch {
@@ -35,8 +36,14 @@ const selectUnreturned = async (
   const backedUp = groupBy(listBackedUpLogs(chain, names), ({ topic }) => topic)
   const lost = topics.flatMap((loss) => selectLostLogs(loss, backedUp.get(loss.name) ?? []))
   const returned = await checkReturnedRecords(ports.kafka, mapPresentTopics(table), lost, signal)
+  // Of a log that the backup could not read at all, it has no record whose return kdr could see.
+  const unsaved = listStoredPartitions(chain, names).filter((log) => log.records === 0 && hasUnreadOffsets(log))
+  const unsavedByTopic = groupBy(unsaved, ({ topic }) => topic)
   return topics.flatMap((loss) => {
-    const answers = returned.get(loss.name) ?? []
+    const unclear = (unsavedByTopic.get(loss.name) ?? [])
+      .filter(({ partition }) => loss.partitions.includes(partition))
+      .map(({ topic, partition }): ReturnedLog => ({ topic, partition, state: 'unclear' }))
+    const answers = [...(returned.get(loss.name) ?? []), ...unclear]
     const state = judgeLostTopic(loss, answers)
     return state === 'back' ? [] : { loss, state, left: omitReturnedLogs(loss, backedUp.get(loss.name) ?? [], answers) }
   })

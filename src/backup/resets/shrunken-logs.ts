@@ -15,7 +15,7 @@ import {
 } from '../format/manifest.ts'
 import { openBackupChain } from '../read/chain.ts'
 import { getOriginal } from '../read/links.ts'
-import { listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
+import { hasUnreadOffsets, listStoredPartitions, type StoredPartition } from '../restore/stored-partitions.ts'
 import { countRecordsBetween } from './count-records.ts'
 import type { ResetNote, ShrunkenTopic } from './notes.ts'
 import { type ClusterIds, isFileError, isUserTopic } from './states.ts'
@@ -219,10 +219,13 @@ const confirmSuspects = async (
 
 const hasUnknownSize = (log: LogContinuation): boolean => log.kind === 'differs' || (log.kind === 'cut' && !log.isExact)
 
-/** Compaction and transactions leave offsets without records, so offsets count only if the backup shows no records. */
+/**
+ * Compaction and transactions leave offsets without records. So offsets count only if the backup shows no records, or
+ * could not read all of a log.
+ */
 const weighTopic = (topic: ComparedTopic, stored: readonly StoredPartition[]): ShrunkenTopic => {
   const { name, id, extents } = topic
-  const storedLogs = new Map(stored.map((log) => [log.partition, log]))
+  const storedLogs = new Map(stored.filter((log) => !hasUnreadOffsets(log)).map((log) => [log.partition, log]))
   const weights = extents.map((extent) => {
     const { logs, start, end, verdicts } = extent
     const partition = logs.length === 1 ? logs[0]?.partition : undefined

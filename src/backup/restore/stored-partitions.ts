@@ -55,6 +55,10 @@ export interface StoredPartition extends TopicPartition {
   readonly gaps: readonly OffsetGap[]
 }
 
+/** Whether the chain lacks records of this partition that the cluster had at the time. */
+export const hasUnreadOffsets = ({ gaps }: Pick<StoredPartition, 'gaps'>): boolean =>
+  gaps.some((gap) => gap.from !== gap.to && !isExpiredGap(gap))
+
 type StoredOffsetRange = Pick<StoredPartition, 'first' | 'gaps'>
 
 /** Returns the offsets after the first record whose records had expired before a backup read them, in order. */

@@ -1,42 +1,59 @@
-// vitest's configuration for test/mutation.mjs. Each mutant gets a new worker, which would spend most of its time loading
-// hundreds of modules. So the tests are bundled once, after Stryker has put all mutants into the source.
+// The code that test/mutation.mjs breaks, and the tests that must notice it. Each test that reaches a surviving mutant
+// runs for it, so a group has only a few fast test files, the fastest first.
 import { readdirSync } from 'node:fs'
-import path from 'node:path'
-import { buildSync } from 'esbuild'
 
-const SETUP = 'test/helpers/advice-matchers.ts'
-const TESTS = readdirSync('test/unit', { recursive: true })
-  .filter((file) => /^(judgement\/guards\/|engine\/approval|backup\/prune\/plan).*\.test\.ts$/.test(file))
-  // These load whole scenarios or try random input, which every surviving mutant would wait for.
-  .filter((file) => !/start-stop(-unknown|-scaled-down)?\.test/.test(file))
-  .map((file) => `test/unit/${file}`)
-const entryPoints = [SETUP, ...TESTS]
-
-buildSync({
-  entryPoints,
-  bundle: true,
-  splitting: true,
-  format: 'esm',
-  platform: 'node',
-  packages: 'external',
-  outbase: '.',
-  outdir: 'bundled',
-})
-
-const loadBundle = (id) => {
-  const file = path.relative('.', id)
-  return entryPoints.includes(file)
-    ? `import ${JSON.stringify(path.resolve('bundled', file.replace(/ts$/, 'js')))}`
-    : null
-}
-
-export default {
-  plugins: [{ name: 'bundled-tests', enforce: 'pre', load: loadBundle }],
-  test: {
-    include: TESTS,
-    setupFiles: [SETUP],
-    isolate: false,
-    testTimeout: 60_000,
-    server: { deps: { external: [/\/bundled\//] } },
+const GROUPS = [
+  {
+    sources: [
+      'judgement/guards/[^/]*',
+      'judgement/quorum/voters',
+      'engine/(approval|gate-requirements)',
+      'backup/prune/plan',
+    ],
+    // The three that are left out load whole scenarios or try random input.
+    tests: [
+      'unit/judgement/guards/(?!start-stop(-unknown|-scaled-down)?\\.).*',
+      'unit/engine/approval.*',
+      'unit/backup/prune/plan.*',
+    ],
   },
+  { sources: ['backup/continuation/.*'], tests: ['unit/backup/continuation/.*'] },
+  {
+    sources: ['backup/prune/(lost-records|unsaved-restores|unreturned-records)'],
+    tests: ['unit/backup/prune/(lost-records|unsaved-restores|holds)'],
+  },
+  {
+    sources: [
+      'backup/resets/(returned-records|remaining-loss|noted-losses|notes)',
+      'backup/resets/(find-truncations|shrunken-logs|count-records|baselines)',
+      'operations/resets/.*',
+    ],
+    tests: ['unit/backup/resets/.*', 'unit/operations/resets/.*'],
+  },
+  {
+    sources: ['model/loss', 'judgement/loss/(measure|election-loss)', 'judgement/plans/unclean-election'],
+    tests: [
+      'unit/model/loss',
+      'unit/judgement/(loss/election-loss|plans/(unclean-election|election-candidate))',
+      'unit/judgement/loss/measure',
+    ],
+  },
+]
+
+const listFiles = (folder, patterns, ending) => {
+  const files = readdirSync(folder, { recursive: true }).sort()
+  return patterns
+    .map((pattern) => new RegExp(`^(${pattern})${ending}$`))
+    .flatMap((pattern) => files.filter((file) => pattern.test(file)).map((file) => `${folder}/${file}`))
 }
+
+const groups = GROUPS.map(({ sources, tests }) => ({
+  sources: listFiles('src', sources, '\\.ts'),
+  tests: listFiles('test', tests, '\\.test\\.ts'),
+}))
+
+export const SOURCES = groups.flatMap(({ sources }) => sources)
+
+export const listTests = (files) => [
+  ...new Set(groups.flatMap(({ sources, tests }) => (files.some((file) => sources.includes(file)) ? tests : []))),
+]

@@ -1,22 +1,16 @@
 // Breaks each condition of the safety code in turn with Stryker, and checks that the unit tests beside that code fail.
 //
-//   npm run test:mutation [-- FILE...] [--fresh]
+//   npm run test:mutation [-- FILE...] [--fresh] [--workers N]
 //
 // It repeats only what has changed since its last run, unless --fresh is given. Stryker is installed into .cache.
 import { spawnSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
+import { SOURCES } from './mutation.config.mjs'
 
 const STRYKER_VERSION = '9.6.1'
 const MIN_CAUGHT_PERCENT = 90
-
-const SOURCES = [
-  'src/judgement/guards/*.ts',
-  'src/judgement/quorum/voters.ts',
-  'src/engine/{approval,gate-requirements}.ts',
-  'src/backup/prune/plan.ts',
-]
 
 /** Stryker's mutators that change no condition. What remains: tests, comparisons, `&&`, `||`, `??`, `!` and booleans. */
 const OTHER_MUTATORS = [
@@ -44,33 +38,36 @@ const run = (program, args, cwd) => {
   if (status !== 0) process.exit(status ?? 1)
 }
 
-const { values, positionals } = parseArgs({ options: { fresh: { type: 'boolean' } }, allowPositionals: true })
+const { values, positionals } = parseArgs({
+  options: { fresh: { type: 'boolean' }, workers: { type: 'string', default: '1' } },
+  allowPositionals: true,
+})
+const files = positionals.length > 0 ? positionals : SOURCES
 
 if (!existsSync(stryker)) {
-  const packages = ['core', 'vitest-runner'].map((name) => `@stryker-mutator/${name}@${STRYKER_VERSION}`)
-  // Without its peers, the runner finds the project's own vitest.
-  run(
-    'npm',
-    ['install', '--no-save', '--no-audit', '--no-fund', '--legacy-peer-deps', '--prefix', home, ...packages],
-    root,
-  )
+  const name = `@stryker-mutator/core@${STRYKER_VERSION}`
+  run('npm', ['install', '--no-save', '--no-audit', '--no-fund', '--prefix', home, name], root)
 }
 
 // Stryker changes this copy in place. Its own sandbox needs TypeScript's JavaScript API, which TypeScript 7 lacks.
 rmSync(copy, { recursive: true, force: true })
 mkdirSync(copy)
-for (const name of ['package.json', 'src', 'test/mutation.config.mjs', 'test/helpers', 'test/simulated', 'test/unit'])
-  cpSync(path.join(root, name), path.join(copy, name), { recursive: true })
+for (const name of ['package.json', 'src', 'test'])
+  cpSync(path.join(root, name), path.join(copy, name), { recursive: true, filter: (one) => !one.endsWith('released') })
 if (values.fresh) rmSync(report, { force: true })
 
 const settings = {
-  testRunner: 'vitest',
-  vitest: { configFile: 'test/mutation.config.mjs', related: false },
-  mutate: positionals.length > 0 ? positionals : SOURCES,
+  testRunner: 'in-process',
+  plugins: ['./test/mutation-runner.mjs'],
+  // A condition that runs only while its module loads would need a new process.
+  ignoreStatic: true,
+  mutate: files,
   mutator: { excludedMutations: OTHER_MUTATORS },
   inPlace: true,
   disableTypeChecks: false,
-  concurrency: 1,
+  concurrency: Number(values.workers),
+  // The tests of backups allocate many buffers, and spend a quarter less time with a larger heap.
+  testRunnerNodeArgs: ['--min-semi-space-size=64', '--max-semi-space-size=64', '--initial-old-space-size=1024'],
   // A timeout counts as caught, so a busy machine must not cause one.
   timeoutMS: 60_000,
   incremental: true,
@@ -78,7 +75,6 @@ const settings = {
   reporters: ['progress-append-only'],
 }
 writeFileSync(path.join(copy, 'stryker.config.json'), JSON.stringify(settings))
-process.env.NODE_COMPILE_CACHE = path.join(home, 'compiled')
 run(process.execPath, [stryker, 'run'], copy)
 
 const isCaught = ({ status }) => status === 'Killed' || status === 'Timeout'
@@ -91,6 +87,8 @@ const describeSurvivor = (source, { location: { start, end }, replacement }) => 
 
 const all = []
 for (const [file, { source, mutants }] of Object.entries(JSON.parse(readFileSync(report, 'utf8')).files)) {
+  // The report also has the files of earlier runs.
+  if (!files.includes(file)) continue
   const tried = mutants
     .filter(({ status }) => status !== 'Ignored')
     .sort((a, b) => a.location.start.line - b.location.start.line)

@@ -1,6 +1,6 @@
 // Which restores the prune counts as saved, as waiting for a backup, or as abandoned.
 import { expect, it } from 'vitest'
-import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
+import { type InventoriedBackup, readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
 import { findUnsavedRestores, listAbandonedTopics } from '../../../../src/backup/prune/unsaved-restores.ts'
 import type { ResetNote } from '../../../../src/backup/resets/notes.ts'
 import { hours } from '../../../../src/units.ts'
@@ -36,7 +36,7 @@ const openStore = async () => {
     const found = findUnsavedRestores(await readBackups(), notes).find((restore) => restore.note === notes[0])
     return found === undefined ? 'saved' : (found.abandoned ?? 'waiting')
   }
-  return { source, backUp, note, judge, readBackups }
+  return { cluster, source, backUp, note, judge, readBackups }
 }
 
 it.each([
@@ -103,4 +103,65 @@ it('asks --forget-topic for the last backed-up topic of that name from before th
   const restores = findUnsavedRestores(backups, [load])
   expect(listAbandonedTopics(backups, source, restores)).toEqual([{ topic: 'orders', id: 'recreated' }])
   expect(listAbandonedTopics(backups, withoutTopic, restores)).toEqual([])
+})
+
+it('asks --forget-topic for no topic of another cluster, and also for that of a source with a later date', async () => {
+  const { cluster, source, backUp, note, readBackups } = await openStore()
+  cluster.clusterId = 'another'
+  await backUp('foreign')
+  const load = note('new')
+  const backups = await readBackups()
+  for (const at of [load.at, 1])
+    expect(listAbandonedTopics(backups, source, [{ note: load, at, abandoned: ['orders'] }])).toEqual([
+      { topic: 'orders', id: 'old' },
+    ])
+})
+
+it.each<[string, string | null, (backup: InventoriedBackup) => Partial<InventoriedBackup>]>([
+  ['is damaged', null, () => ({ broken: 'damaged' })],
+  ['is incomplete', null, ({ backupManifest }) => ({ backupManifest: { ...backupManifest, status: 'incomplete' } })],
+  [
+    'has only a part of the topic',
+    'new',
+    ({ topics }) => {
+      const missing = new Map([[0, { ranges: [[0n, 1n] as const], all: false }]])
+      return { topics: new Map([...topics].map(([key, topic]) => [key, { ...topic, missing }])) }
+    },
+  ],
+])('still waits for a backup of a load if the next one %s', async (_, id, change) => {
+  const { backUp, note, readBackups } = await openStore()
+  const load = note('new')
+  await backUp(id)
+  const backups = (await readBackups()).map((one, at) => (at === 0 ? one : { ...one, ...change(one) }))
+  expect(findUnsavedRestores(backups, [load])).toMatchObject([{ abandoned: null }])
+})
+
+it('waits for a backup after a note without topics, and lets no load of another topic take over', async () => {
+  const { backUp, note, judge } = await openStore()
+  const [empty, load] = [note(null, 0, { topics: [] }), note('new')]
+  const other = note(null, 0, { topics: [{ name: 'other', id: null, logs: [[0, 0, 9, 0]] }] })
+  expect(await judge(empty)).toBe('waiting')
+  await backUp('newer')
+  expect([await judge(empty), await judge(load, other)]).toEqual(['saved', ['orders']])
+})
+
+it('counts no backup of a cluster that an earlier restore has filled', async () => {
+  const { backUp, note, judge } = await openStore()
+  const restored = { kind: 'restored', lastSeenAt: 1 } as const
+  const [earlier, later] = [note('new', 5, restored), note('new', 5, { ...restored, clusterId: 'another' })]
+  await backUp('new')
+  expect(await judge(later, earlier)).toBe('waiting')
+})
+
+it('needs the topics that a restore had left for later, in a backup of the restored cluster', async () => {
+  const { backUp, note, judge } = await openStore()
+  const toNotes = (more: Partial<ResetNote>) => {
+    const restore = { backedUpAt: 1, pending: ['orders'] }
+    const loss = note(null, 0, { kind: 'restored', topics: [{ name: 'other', id: null }], restore, ...more })
+    const closes = { at: loss.at, why: 'restored' } as const
+    return [note(null, 0, { kind: 'closed', lastSeenAt: loss.lastSeenAt, topics: [], closes, ...more }), loss]
+  }
+  const [here, elsewhere] = [toNotes({}), toNotes({ clusterId: 'another' })]
+  await backUp(null)
+  expect([await judge(...here), await judge(...elsewhere)]).toEqual([['orders'], 'waiting'])
 })

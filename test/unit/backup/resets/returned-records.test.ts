@@ -4,11 +4,14 @@ import {
   checkReturnedRecords,
   type LogReader,
   type LostLog,
+  mapPresentTopics,
   type PresentTopic,
   type ReturnState,
 } from '../../../../src/backup/resets/returned-records.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
+import { PartitionTable } from '../../../../src/model/partitions.ts'
 import { NO_ABORT } from '../../../helpers/no-abort.ts'
+import { asKnown, makeRow, makeTopic, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
 
 /** The backup has the offsets 0 to 3 of epoch 2, with the timestamps 10, 20, 30 and 40. */
 const BACKED_UP: LostLog = {
@@ -72,6 +75,7 @@ it.each<[string, Log, Partial<LostLog>, ReturnState]>([
   ['has only older records after a purge', { times: [2, 3, 4], start: 1, ...NEW_ID }, {}, 'missing'],
   ['has older and newer records after a purge', { times: [20, 90, 91], start: 1, ...NEW_ID }, {}, 'missing'],
   ['was cut in a new epoch, and has regrown', { times: [40, 40, 90, 91], epochEnd: 2 }, {}, 'missing'],
+  ['was cut after its first epoch, and has regrown', { times: OLD, epochEnd: 2 }, { leaderEpoch: 0 }, 'missing'],
   ['has holes, and is shorter in an unknown epoch', { times: [40, 40], epochEnd: null }, { records: 2 }, 'missing'],
   ['was cut in a new epoch, and has expired', { times: [], start: 5, epochEnd: 2 }, {}, 'missing'],
   ['was rolled back, and has regrown', { times: [40, 40, 90, 91] }, { firstLost: 2 }, 'missing'],
@@ -92,6 +96,7 @@ it.each<[string, Log, Partial<LostLog>, ReturnState]>([
   ['is compacted, and has no newer record', { times: [1, 2, 3, 4], isCompacted: true }, {}, 'missing'],
   ['has an earlier record with a later timestamp', { times: [70, 20, 30, 40] }, { maxTimestamp: 70 }, 'unclear'],
   ['has records without timestamps', { times: OLD }, { newestAt: -1 }, 'unclear'],
+  ['has records without timestamps, as in the backup', { times: [-1, -1, -1, -1] }, { newestAt: -1 }, 'unclear'],
   ['is mirrored without its expired records', { times: [30, 40], ...NEW_ID }, { logStart: 2 }, 'unclear'],
   ['does not tell its end', { times: OLD, silentFrom: 1 }, {}, 'unread'],
   ['does not answer the search by time', { times: OLD, silentFrom: 3 }, {}, 'unread'],
@@ -107,6 +112,27 @@ it('finds the records of a deleted topic missing, without a request', async () =
   const { kafka, requests } = serve({ times: OLD })
   const answers = await checkReturnedRecords(kafka, new Map(), [BACKED_UP], NO_ABORT)
   expect([answers.get('orders')?.[0]?.state, requests]).toEqual(['missing', []])
+})
+
+it('counts a log as unread if the answer leaves it out', async () => {
+  const kafka = { ...serve({ times: OLD }).kafka, offsets: async () => [] }
+  const present = new Map([['orders', { id: 'old', partitions: 1, isCompacted: false }]])
+  expect((await checkReturnedRecords(kafka, present, [BACKED_UP], NO_ABORT)).get('orders')?.[0]?.state).toBe('unread')
+})
+
+it('leaves out a topic that is being loaded, and calls one compacted only if Kafka says so', () => {
+  const topics = [
+    makeTopic('loading', { isLoading: true }),
+    makeTopic('compacted', { cleanupPolicy: asKnown('compact,delete') }),
+    makeTopic('plain'),
+    makeTopic('unread', { cleanupPolicy: UNKNOWN_VALUE }),
+  ]
+  const rows = topics.map(({ name }) => makeRow(name, 0, [1]))
+  const present = Array.from(mapPresentTopics(PartitionTable.of(topics, rows)), ([name, one]) => [
+    name,
+    one.isCompacted,
+  ])
+  expect(Object.fromEntries(present)).toEqual({ compacted: true, plain: false, unread: false })
 })
 
 it('checks each of 20,000 partitions, in at most 20 calls', async () => {

@@ -4,10 +4,17 @@ import { describe, expect, it } from 'vitest'
 import {
   buildIsrBaseline,
   buildPartitionBaseline,
+  type PartitionBaseline,
   type RecordLossBaseline,
 } from '../../../../src/judgement/loss/baseline.ts'
 import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
-import { type LeaderEpochEnd, measureRecordLoss, toEpochKey } from '../../../../src/judgement/loss/measure.ts'
+import {
+  type LeaderEpochEnd,
+  type LossFacts,
+  listInterruptedLogs,
+  measureRecordLoss,
+  toEpochKey,
+} from '../../../../src/judgement/loss/measure.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import { decideLoss } from '../../../../src/model/loss.ts'
 import type { PartitionRow, TopicInfo } from '../../../../src/model/partitions.ts'
@@ -231,5 +238,138 @@ describe('the data loss of a recovery that examined no partition', () => {
   it('is unknown if no partition has had a leader', () => {
     const offline = withOrders(makeHealthySurvey(), { leader: -1 })
     expect(lossOf(baselineOf(offline), offline)).toMatchObject(unknownFor('none has had a leader'))
+  })
+})
+
+describe('the data loss by several baselines, elections and tiers', () => {
+  const MARK = { epoch: 4, start: 900, committed: 1000, end: 1000 }
+  const ON_DISKS: PartitionBaseline = {
+    ...{ topicId: 'id-of-orders', leaderEpoch: 4, diskEpoch: 4, marks: [MARK], logStart: 10, oldestOffset: null },
+    ...{ longestEnd: 1000, missing: 0, damaged: 0, machinesFailed: false, lostIsr: [] },
+  }
+  const KRAFT = withOrders(makeHealthySurvey('kraft'))
+  const ZOOKEEPER = withOrders(makeHealthySurvey('zookeeper'))
+  const SERVED = baselineOf(KRAFT)
+  const withEnds = (baseline: RecordLossBaseline, change: Partial<PartitionBaseline> = {}) => ({
+    ...baseline,
+    ends: { 'orders-0': { ...ON_DISKS, ...change } },
+  })
+  const offline = (change: Partial<PartitionBaseline> = {}) => withEnds({ ...SERVED, processes: [] }, change)
+  const endAt = (end: number, epoch = 4) => ({ after: new Map([[toEpochKey('orders-0', 4), { epoch, end }]]) })
+  const toFacts = (baselines: RecordLossBaseline[], more: Partial<LossFacts> = {}): LossFacts => ({
+    ...{ earlier: [], baselines, uncleanSeen: [], isOwnTopic: () => false },
+    ...endAt(1000),
+    ...more,
+  })
+  const measure = (baselines: RecordLossBaseline[], more: Partial<LossFacts> = {}, now = KRAFT) => {
+    const findings = [measureRecordLoss(now, toFacts(baselines, more))]
+    const { kind, records } = decideLoss({ findings, isComplete: true })
+    return records ? `${kind} ${records}` : kind
+  }
+  const committed = (end: number) => ({ marks: [{ ...MARK, committed: end, end }] })
+
+  it('needs the start of an epoch that the leader lacks, unless its log ends before the acknowledged records', () => {
+    const baselines = [offline({ marks: [{ ...MARK, start: null }] })]
+    expect([950, 1000].map((end) => measure(baselines, endAt(end, 3)))).toEqual(['exact 50', 'unknown'])
+  })
+
+  it('counts records that no disk had, until a leader with KRaft has all of them again', () => {
+    const baselines = [offline({ missing: 200 })]
+    expect([1199, 1200].map((end) => measure(baselines, endAt(end)))).toEqual(['at-least 200', 'unknown'])
+    expect(measure(baselines, endAt(1200), ZOOKEEPER)).toBe('at-least 200')
+  })
+
+  it('is a lower bound if the partition was served, or if two baselines give different counts', () => {
+    expect(measure([withEnds(SERVED)], endAt(900))).toBe('at-least 100')
+    const withSecond = (end: number) => measure([offline(), offline(committed(end))], endAt(900))
+    expect([950, 1000, 900].map(withSecond)).toEqual(['at-least 100', 'exact 100', 'exact 100'])
+  })
+
+  it('leaves out only the baselines of a former topic of that name', () => {
+    const withId = (topicId: string | null) => measure([offline({ topicId }), offline(committed(900))], endAt(900))
+    expect(['former', null].map(withId)).toEqual(['none', 'exact 100'])
+    expect(measure([offline()], endAt(900), withOrders(KRAFT, {}, { id: null }))).toBe('at-least 100')
+  })
+
+  it.each<[string, RecordLossBaseline, boolean, string]>([
+    ['saw it offline', withEnds(SERVED, { damaged: 2 }), false, 'unknown'],
+    ['saw none of its brokers run', offline({ damaged: 2, leaderEpoch: null }), false, 'unknown'],
+    [
+      'saw only other nodes run',
+      { ...offline({ damaged: 2, leaderEpoch: null }), processes: [{ member: 'zk1', uid: 'a' }] },
+      false,
+      'unknown',
+    ],
+    ['read no disk, and changed the cluster', offline({ damaged: null }), true, 'unknown'],
+    ['read no disk, and changed nothing', offline({ damaged: null }), false, 'none'],
+    ['saw its brokers run', withEnds(SERVED, { damaged: 2, leaderEpoch: null }), true, 'none'],
+  ])('trusts a replica that has served, or not, if an earlier run %s', (_, baseline, hasChanged, loss) => {
+    const earlier = [SERVED, baseline].map((one) => ({ baseline: one, hasChanged }))
+    expect(measure([SERVED], { earlier })).toBe(loss)
+  })
+
+  it("is unknown after the loss of the whole ISR, unless kdr's own election or an old disk has ended it", () => {
+    const baselines = [offline({ lostIsr: [1] })]
+    const afterElection = (leaderEpoch: number) =>
+      measure(baselines, { elections: [{ name: 'orders-0', leaderEpoch }] })
+    expect([measure(baselines), afterElection(3), afterElection(4)]).toEqual(['unknown', 'unknown', 'none'])
+    expect(measure(baselines, {}, withOrders(KRAFT, { leader: 0 }))).toBe('unknown')
+    expect(measure(baselines, { returned: ['orders-0'] })).toBe('none')
+  })
+
+  it('measures a partition that broker 0 leads', () => {
+    const baseline = { ...offline(), inSync: baselineOf(withOrders(KRAFT, { leader: -1, isr: [] })).inSync }
+    const finding = measureRecordLoss(withOrders(KRAFT, { leader: 0 }), toFacts([baseline], endAt(900)))
+    expect(finding.partitions).toEqual({ 'orders-0': 100 })
+  })
+
+  it('includes the start of a tiered log that keeps its records forever, and is unknown without the tiers', () => {
+    const withTier = (keepsForever: boolean): Survey => {
+      const log = { topic: 'orders', partition: 0, start: 40, keepsForever, isEmpty: false, withoutEpochs: [] }
+      return { ...KRAFT, tiered: asKnown([log]) }
+    }
+    expect([true, false].map((forever) => measure([offline()], {}, withTier(forever)))).toEqual(['exact 30', 'none'])
+    expect(measure([offline({ logStart: null })], {}, withTier(true))).toBe('none')
+    expect(measure([offline()], {}, { ...KRAFT, tiered: UNKNOWN_VALUE })).toBe('unknown')
+  })
+
+  it('is unknown without a partition if the nodes cannot be listed, or have no disks', () => {
+    const empty: Survey = { ...KRAFT, partitions: makeTable([], []) }
+    for (const members of [UNKNOWN_VALUE, asKnown([])])
+      expect(measure([baselineOf(empty)], {}, { ...empty, members })).toBe('unknown')
+  })
+
+  it.each<[string, RecordLossBaseline[], number, [number | null, boolean] | null]>([
+    ['served throughout', [SERVED], 1000, null],
+    ['was offline, and is whole', [offline()], 1000, [1000, false]],
+    ['has grown in its old epoch', [offline()], 1100, [1000, false]],
+    ['was cut', [offline()], 900, [900, true]],
+    [
+      'was cut, if only the second baseline has the ISRs',
+      [{ ...offline(), inSync: null }, offline()],
+      900,
+      [900, true],
+    ],
+    ['has no baseline of its ISR', [{ ...offline(), inSync: null }], 900, null],
+    ['was cut, although it was served', [withEnds(SERVED)], 900, [900, true]],
+    ['was on machines that have failed', [offline({ machinesFailed: true })], 1000, [1000, true]],
+    ['had unread disks', [offline({ damaged: null, longestEnd: 0 })], 1000, [1000, true]],
+    ['has no baseline of its disks', [{ ...SERVED, processes: [] }], 1000, [null, true]],
+    ['has a later leader epoch, whose end is unread', [offline({ leaderEpoch: 5, damaged: null })], 1000, [null, true]],
+    [
+      'was damaged after a harmless outage',
+      [offline({ longestEnd: 500 }), offline({ damaged: 1 })],
+      1000,
+      [1000, false],
+    ],
+    [
+      'lacked records after a harmless outage',
+      [offline({ longestEnd: 500 }), offline({ missing: 1 })],
+      1000,
+      [1000, true],
+    ],
+  ])('tells the consumers where a log ends that %s', (_, baselines, end, expected) => {
+    const logs = listInterruptedLogs(KRAFT, toFacts(baselines, endAt(end)))
+    expect(logs.map((log) => [log.end, log.mayHaveLost])).toEqual(expected === null ? [] : [expected])
   })
 })

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import { known } from '../../../../src/model/known.ts'
 import { formatInstant } from '../../../../src/units.ts'
-import { type LosingCluster, openLosingCluster } from '../../../helpers/losing-cluster.ts'
+import { LosingCluster, openLosingCluster } from '../../../helpers/losing-cluster.ts'
 
 const ALL = ['orders', 'payments', 'users']
 
@@ -221,4 +221,57 @@ it('explains a truncation only by a restore after it', async () => {
   addRestore(lab, backedUpAt)
   await lab.look()
   expect(await lab.listNoteKinds()).toEqual(['truncated', 'closed: explained'])
+})
+
+it.each(['has a backup of its own', 'runs in containers'])(
+  'reports a reset at a new address if the cluster %s',
+  async (how) => {
+    const { lab } = await openLosingCluster()
+    if (how === 'runs in containers') lab.cluster.endpoint = '0123456789ab:9092'
+    await lab.save()
+    lab.reset('cluster-2')
+    lab.cluster.endpoint = 'two:9092'
+    if (how === 'runs in containers') lab.create('other', 1)
+    else await lab.save()
+    const platform = { kind: how === 'runs in containers' ? 'docker' : 'process' }
+    expect(await isOpen(lab, 'check', {}, { settings: { bootstrap: [], platform } })).toBe(true)
+  },
+)
+
+it('keeps a reset open while an empty topic is missing, and after a failback that has brought no topic', async () => {
+  const { lab } = await openLosingCluster()
+  lab.create('empty', 0)
+  await lab.save()
+  lab.reset().refill()
+  lab.cluster.topics.delete('empty')
+  expect(await isOpen(lab)).toBe(true)
+  for (const name of ALL) lab.cluster.topics.delete(name)
+  lab.addRun({ scenario: 'failback', cluster: 'pair' }, [])
+  const findPair = async () => ({ name: 'pair', primary: { cluster: 'lab' } })
+  expect((await lab.look('check', {}, {}, { findPair })).reset).toMatchObject({ hasTopics: false, isInPair: true })
+})
+
+it('notes the ids beside a backup of single topics once, and none after a reset or a whole backup', async () => {
+  const lab = new LosingCluster()
+  await lab.save('full', { chainId: 'partial' })
+  await lab.look('backup')
+  lab.create('other', 1)
+  for (const occasion of ['check', 'backup', 'backup'] as const) await lab.look(occasion)
+  expect(await lab.readNotes()).toMatchObject([{ kind: 'seen', topics: [{ name: 'other' }] }])
+  lab.reset()
+  expect([await isOpen(lab, 'backup'), await isOpen(lab)]).toEqual([true, true])
+
+  const whole = (await openLosingCluster()).lab
+  whole.create('other', 1)
+  await whole.look('backup')
+  expect(await whole.readNotes()).toEqual([])
+})
+
+it('holds the source of a restore whose topic is unchanged, and closes no note of another cluster', async () => {
+  const { lab, first } = await openLosingCluster()
+  const restore = { backedUpAt: lab.now, pending: [] }
+  await lab.addNote({ kind: 'restored', restore, lacking: ['users'] })
+  await lab.addNote({ kind: 'restored', restore, lacking: ['users'], clusterId: 'staging', topics: [] })
+  await lab.look('restore')
+  expect([await lab.listNoteKinds(), await lab.listHeld()]).toEqual([['restored', 'restored'], [first]])
 })

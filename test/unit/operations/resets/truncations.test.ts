@@ -194,6 +194,28 @@ describe('the size of a loss', () => {
     expect(await count(lab)).toBe('reset of at least 20')
   })
 
+  it('is the largest that the notes against one backup have, also after a note of an older kdr', async () => {
+    const { lab, first } = await openLosingCluster()
+    const lastSeenAt = lab.now
+    lab.cut('orders-0', 6)
+    const addOldNote = (lost: number) => {
+      const topics = [{ name: 'orders', id: lab.listTopics()[0]?.id ?? null, lost, partitions: [0], isEmptied: false }]
+      return lab.addNote({ kind: 'truncated', lastSeenAt, truncation: { backup: first, filled: 3, topics } })
+    }
+    for (const lost of [4, 4, 2]) await addOldNote(lost)
+    expect(await count(lab)).toBe('up to 4')
+    lab.cut('orders-0', 5)
+    expect(await count(lab)).toBe('up to 5')
+  })
+
+  it('has no number of newer records while the start or the end of a log is unread', async () => {
+    const { lab } = await openLosingCluster()
+    lab.cut('orders-0', 6)
+    await lab.look()
+    lab.silent.add('users-0')
+    expect((await lab.look()).smallLoss).toMatchObject({ records: 4, newRecords: null })
+  })
+
   it("raises no alarm for a reporter's topic alone, but holds its backup", async () => {
     const { lab } = await openLosingCluster()
     lab.create('metrics', 10)
@@ -207,6 +229,25 @@ describe('the size of a loss', () => {
 })
 
 describe('the backups with which kdr compares', () => {
+  it('include the one before a loss that the notes of other topics, clusters and times do not cover', async () => {
+    const { lab, first } = await openLosingCluster()
+    const { now } = lab
+    const topics = [{ name: 'deleted', id: 'id', lost: 1, partitions: [0], isEmptied: false }]
+    await lab.addNote({ kind: 'truncated', lastSeenAt: now, truncation: { backup: first, filled: 3, topics } })
+    await lab.addNote({ kind: 'accepted', lastSeenAt: now - 1 })
+    await lab.addNote({ kind: 'accepted', lastSeenAt: now, clusterId: 'staging' })
+    lab.cut('orders-0', 6)
+    await lab.save()
+    expect(await count(lab)).toBe('up to 4')
+  })
+
+  it('include the one before a load into a topic with another id', async () => {
+    const { lab, first } = await openLosingCluster()
+    await lab.addNote({ kind: 'loaded', source: first, topics: [{ name: 'orders', id: 'another' }] })
+    lab.cut('orders-0', 6)
+    expect(await count(lab)).toBe('up to 4')
+  })
+
   it.each(['full', 'auto'] as const)(
     'include the one before an unnoted loss, behind a backup of the type %s',
     async (type) => {
@@ -468,6 +509,14 @@ describe('a loss after the recovery of a topic', () => {
     expect([await count(lab), await lab.listHeld()]).toEqual(['up to 3', [first, second]])
     returnDisk()
     expect(await count(lab)).toBeNull()
+  })
+
+  it('names all its sources if it is a reset', async () => {
+    const { lab, first, second } = await openLoad()
+    for (const name of ['payments', 'users']) lab.cluster.topics.delete(name)
+    for (const name of ['orders-0', 'orders-1']) lab.cut(name, 1)
+    await lab.addNote({ kind: 'seen', lastSeenAt: 0 })
+    expect((await lab.look()).reset).toMatchObject({ backup: second, otherBackups: [first], hasTopics: true })
   })
 
   it('is found right after the first backup, which lacks the records', async () => {

@@ -20,6 +20,8 @@ export interface MadeChange {
   readonly names: readonly (string | RegExp)[]
   /** It starts and restarts no node. */
   undo(): unknown
+  /** The node whose settings were changed. While it runs, it keeps the wrong ones. */
+  readonly configuredNode?: ProcessNode
 }
 
 export interface Change {
@@ -52,7 +54,7 @@ export const nodeSetting = (shape: Shape, key: string, value: string | number, n
     const target = findNode(cluster, node)
     const undo = rememberFile(target.file)
     setProperties(target, { [key]: String(value).replace('HOME', target.home) })
-    return { names: [key], undo }
+    return { names: [key], undo, configuredNode: target }
   },
 })
 
@@ -61,10 +63,11 @@ export const nodeEnvironment = (shape: Shape, line: string, names: readonly stri
   title: `${node} starts after ${line}`,
   shape,
   make: (cluster) => {
-    const file = getEnvironmentFile(findNode(cluster, node))
+    const configuredNode = findNode(cluster, node)
+    const file = getEnvironmentFile(configuredNode)
     const undo = rememberFile(file)
     writeFileSync(file, `${line}\n`)
-    return { names, undo }
+    return { names, undo, configuredNode }
   },
 })
 

@@ -191,7 +191,7 @@ export const startNodes = async (nodes: readonly ProcessNode[], timeout: Millis)
 }
 
 /** A node that has not ended after `grace` is killed. */
-const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): Promise<void> => {
+export const stopNodes = async (nodes: readonly ProcessNode[], grace: Millis): Promise<void> => {
   const stop = async (node: ProcessNode) => {
     const uid = (await readNodeProcess(node))?.uid ?? null
     await stopNodeProcess(node, { name: node.name, uid }, grace, NO_ABORT).catch(onCode(null, 'member-changed'))

@@ -8,7 +8,7 @@ import { IncidentLedger } from '../chaos/ledger.ts'
 import { readLogDir } from '../chaos/segments.ts'
 import type { Change, MadeChange } from './changes.ts'
 import { type ClientAnswer, runClients } from './clients.ts'
-import { CLUSTER_NAME, listStoppedNodes, type SweepCluster, startNodes, waitForStarts } from './cluster.ts'
+import { CLUSTER_NAME, listStoppedNodes, type SweepCluster, startNodes, stopNodes, waitForStarts } from './cluster.ts'
 
 /** How many commands the operator runs before the change is undone, and again after that. */
 const MAX_COMMANDS = 5
@@ -104,7 +104,7 @@ type Judge = ReturnType<typeof openJudge>
 /** Follows `Next:` until the cluster is whole or the advice ends. Undoes the change as soon as kdr names it. */
 const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
   const story: string[] = []
-  const state = { isWhole: false, isUndone: false, hasActed: false, saidHealthy: false }
+  const state = { isWhole: false, isUndone: false, hasActed: false, saidHealthy: false, hasRunSinceUndo: false }
   const tried = new Set<string>()
   const check = async () => {
     state.isWhole = (await judge.listBroken()).length === 0
@@ -117,6 +117,8 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
     story.push(compact([`${args.filter((word) => !word.includes('/')).join(' ')}: ${ending}`, verdict]).join(', '))
     if (changesCluster(args)) {
       state.hasActed = true
+      // In a healthy cluster, `kdr recover` only tests a write.
+      state.hasRunSinceUndo ||= state.isUndone && /^\S+ (Run \d|Resumed)/m.test(text)
       tried.delete('diagnose')
       await waitForStarts(play.cluster.nodes, seconds(10))
     }
@@ -137,9 +139,19 @@ const followAdvice = async (play: Play, judge: Judge, made: MadeChange) => {
       await check()
       if (state.isWhole) break
     }
+    // kdr has tested a write, and sees nothing to repair.
+    if (state.saidHealthy && verdict === 'healthy' && changesCluster(args)) break
     const advised = readAdvisedCommand(text)
     const candidates: readonly (readonly string[])[] = compact([advised, ['diagnose']])
     args = candidates.find((words) => !tried.has(words.join(' '))) ?? null
+  }
+  // If kdr advises no recovery, the restart belongs to the undoing of a setting.
+  const configured = compact([made.configuredNode])
+  const needsRestart = !state.isWhole && state.isUndone && !state.hasRunSinceUndo
+  if (needsRestart && configured.length > (await listStoppedNodes(configured)).length) {
+    story.push('restarted by hand')
+    await stopNodes(configured, seconds(30))
+    await startNodes(configured, START_TIMEOUT_MS)
   }
   // A node may need longer than kdr's last command.
   if (!state.isWhole && (state.isUndone || !state.saidHealthy)) await check()

@@ -195,7 +195,7 @@ export const takenPort = (shape: Shape, use: string, port: number, node = 'kafka
     const server = await occupyPort(port)
     cluster.servers.push(server)
     // An address alone also appears in every failed connection.
-    const names = [new RegExp(`${port}[^;]*(in use|taken)|(in use|taken|bind)[^;]*${port}`)]
+    const names = [new RegExp(`${port}.{0,200}(in use|taken|blocks)|(in use|taken|bind).{0,80}${port}`)]
     return { names, undo: () => server.close() }
   },
 })

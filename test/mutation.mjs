@@ -88,7 +88,7 @@ const describeSurvivor = (source, { location: { start, end }, replacement }) => 
 const all = []
 for (const [file, { source, mutants }] of Object.entries(JSON.parse(readFileSync(report, 'utf8')).files)) {
   // The report also has the files of earlier runs.
-  if (!files.includes(file)) continue
+  if (!files.some((one) => one.split(':')[0] === file)) continue
   const tried = mutants
     .filter(({ status }) => status !== 'Ignored')
     .sort((a, b) => a.location.start.line - b.location.start.line)

@@ -109,6 +109,21 @@ export class LosingCluster extends ProtectedStore {
     return (await this.backUp(type, more)).name
   }
 
+  /** Makes a backup during which the leader of this log does not answer. */
+  async saveWithout(name: string, type: 'auto' | 'full' = 'full'): Promise<string> {
+    const [log, { kafka }] = [this.getLog(name), this.cluster]
+    const { offsets } = kafka
+    log.error = 'TOPIC_AUTHORIZATION_FAILED'
+    kafka.offsets = async (...ask) =>
+      (await offsets(...ask)).map((one) =>
+        formatPartition(one) === name ? { ...one, offset: { known: false, why: 'no answer', by: 'fake' } } : one,
+      )
+    const backup = await this.save(type)
+    kafka.offsets = offsets
+    log.error = null
+    return backup
+  }
+
   listTopics() {
     return Array.from(this.cluster.topics, ([name, { id }]) => ({ name, id }))
   }

@@ -13,6 +13,7 @@ import {
   type BackupManifest,
   getLastReadDate,
   isGapBackupFault,
+  isPostponedGap,
 } from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { isTruncationRestart } from '../format/stored-reasons.ts'
@@ -75,8 +76,9 @@ export const listShorterPartitions = (before: ArchiveManifest, after: ArchiveMan
   return after.partitions.filter((row) => {
     const old = findBefore(row)
     if (row.topicId === null || old?.topicId !== row.topicId || row.gaps.some(isGapBackupFault)) return false
-    // A partition that was empty in `before` has lost no records.
-    return BigInt(old.end) > BigInt(row.highWatermark) && BigInt(old.end) > BigInt(old.logStart)
+    // A partition that was empty in `before` has lost no records. One that did not answer only looks empty.
+    const mayHaveHadRecords = BigInt(old.end) > BigInt(old.logStart) || old.gaps.some(isPostponedGap)
+    return BigInt(old.end) > BigInt(row.highWatermark) && mayHaveHadRecords
   })
 }
 

@@ -216,6 +216,17 @@ describe('the size of a loss', () => {
     expect((await lab.look()).smallLoss).toMatchObject({ records: 4, newRecords: null })
   })
 
+  it.each(['log-start', 'high-watermark'])('has no number of newer records if only a %s is unread', async (kind) => {
+    const { lab } = await openLosingCluster()
+    lab.cut('orders-0', 6)
+    const { offsets } = lab.kafka
+    lab.kafka.offsets = async (query, rows) =>
+      (await offsets(query, rows)).map((one) =>
+        query.kind === kind && one.topic === 'users' ? { ...one, offset: UNKNOWN_VALUE } : one,
+      )
+    expect((await lab.look()).smallLoss).toMatchObject({ records: 4, newRecords: null })
+  })
+
   it("raises no alarm for a reporter's topic alone, but holds its backup", async () => {
     const { lab } = await openLosingCluster()
     lab.create('metrics', 10)
@@ -259,6 +270,18 @@ describe('the backups with which kdr compares', () => {
     },
   )
 
+  it('include the one before an unnoted loss of a log that the next incremental backup could not read', async () => {
+    const { lab, first } = await openLosingCluster()
+    lab.write('users-0', 1)
+    const incomplete = await lab.saveWithout('orders-0', 'auto')
+    lab.cut('orders-0', 6)
+    await lab.save()
+    expect(await lab.listHeld()).toContain(incomplete)
+    expect([await count(lab), await lab.listHeld()]).toEqual(['up to 4', [first]])
+    await lab.look('acceptance')
+    expect(await lab.listHeld()).toEqual([])
+  })
+
   it.each(['backup', 'failure'])('include the one before a log has regrown, after a %s', async (after) => {
     const { lab, first } = await openLosingCluster()
     lab.cut('orders-0', 6)
@@ -271,17 +294,7 @@ describe('the backups with which kdr compares', () => {
   it('include the last complete one, and the newer one in which a log did not answer', async () => {
     const { lab, first } = await openLosingCluster()
     lab.write('users-0', 2)
-    lab.getLog('orders-0').error = 'TOPIC_AUTHORIZATION_FAILED'
-    const { offsets } = lab.cluster.kafka
-    Object.assign(lab.cluster.kafka, {
-      offsets: async (...ask: Parameters<typeof offsets>) =>
-        (await offsets(...ask)).map((one) =>
-          one.topic === 'orders' && one.partition === 0 ? { ...one, offset: UNKNOWN_VALUE } : one,
-        ),
-    })
-    const second = await lab.save()
-    Object.assign(lab.cluster.kafka, { offsets })
-    lab.getLog('orders-0').error = null
+    const second = await lab.saveWithout('orders-0')
     lab.cut('orders-0', 6)
     lab.cut('users-0', 11)
     expect([await count(lab), await lab.listHeld()]).toEqual(['up to 5', [first, second]])

@@ -15,6 +15,7 @@ const GROUPS = [
       'unit/judgement/guards/(?!start-stop(-unknown|-scaled-down)?\\.).*',
       'unit/engine/approval.*',
       'unit/backup/prune/plan.*',
+      'unit/judgement/starts/last-change',
     ],
   },
   { sources: ['backup/continuation/.*'], tests: ['unit/backup/continuation/.*'] },

@@ -2,7 +2,11 @@
 // crash.
 import { describe, expect, it } from 'vitest'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
-import { assessLeaderless, isDataProvenLost } from '../../../../src/judgement/plans/unclean-election.ts'
+import {
+  assessLeaderless,
+  isDataProvenLost,
+  isLostLastLeader,
+} from '../../../../src/judgement/plans/unclean-election.ts'
 import type { VolumeBacking } from '../../../../src/model/node.ts'
 import {
   findCrashedLastLeader,
@@ -98,5 +102,24 @@ describe('the last known eligible leader replicas (LastKnownElr)', () => {
     expect(order).toMatchObject([
       { broker: 3, because: expect.stringContaining('it was the last leader of orders-0 before all replicas crashed') },
     ])
+  })
+})
+
+describe('a dead broker that Kafka still names as the leader', () => {
+  const led = (leader: number, isr: readonly number[], replicas = [1, 2, 3]) =>
+    with3(makeRow('orders', 0, replicas, { leader, isr, elr: [], lastKnownElr: [] }))
+
+  it.each<[string, Survey, boolean]>([
+    ['it alone was in sync', led(3, [3]), true],
+    ['another replica is in sync', led(3, [3, 1]), false],
+    ['the partition has no other replica', led(3, [3], [3]), false],
+    ['the partition has no leader any more', led(-1, [3]), false],
+    ['the partitions are unread', { ...led(3, [3]), partitions: UNKNOWN_VALUE }, false],
+  ])('is the lost last leader, or not, if its disk is blank and %s', (_, survey, expected) => {
+    expect(isLostLastLeader(changeVolume(survey, 'kafka3', { state: asKnown('blank') }), 3)).toBe(expected)
+  })
+
+  it('is not lost while its disk is unread', () => {
+    expect(isLostLastLeader(changeVolume(led(3, [3]), 'kafka3', { state: UNKNOWN_VALUE }), 3)).toBe(false)
   })
 })

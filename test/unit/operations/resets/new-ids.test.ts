@@ -267,6 +267,32 @@ it('notes the ids beside a backup of single topics once, and none after a reset 
   expect(await whole.readNotes()).toEqual([])
 })
 
+it('notes only real ids beside a backup of single topics, whatever other notes and clusters the store has', async () => {
+  const lab = new LosingCluster()
+  await lab.look('backup')
+  await lab.save('full', { chainId: 'partial' })
+  await lab.addNote({ kind: 'seen', topics: [{ name: 'deleted', id: 'deleted' }] })
+  const { clusterId } = lab.cluster
+  lab.cluster.clusterId = 'staging'
+  await lab.save()
+  lab.cluster.clusterId = clusterId
+  lab.create('other', 1)
+  Object.assign(lab.cluster.topic('unnumbered'), { id: null })
+  await lab.addNote({ kind: 'copied' })
+  await lab.look('backup')
+  expect((await lab.readNotes()).slice(2)).toMatchObject([{ kind: 'seen', topics: [{ name: 'other' }] }])
+})
+
+it('releases the source of a short restore only after a further restore', async () => {
+  const { lab, first } = await openLosingCluster()
+  const topics = lab.listTopics().map((topic) => (topic.name === 'users' ? { ...topic, id: 'short' } : topic))
+  await lab.addNote({ kind: 'restored', restore: { backedUpAt: lab.now, pending: [] }, lacking: ['users'], topics })
+  await lab.look()
+  expect([await lab.listNoteKinds(), await lab.listHeld()]).toEqual([['restored'], [first]])
+  await lab.look('restore')
+  expect(await lab.listNoteKinds()).toEqual(['restored', 'closed: restored'])
+})
+
 it('holds the source of a restore whose topic is unchanged, and closes no note of another cluster', async () => {
   const { lab, first } = await openLosingCluster()
   const restore = { backedUpAt: lab.now, pending: [] }

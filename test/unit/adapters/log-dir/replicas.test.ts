@@ -125,7 +125,7 @@ describe("reading a broker's log directory", () => {
   it('ignores record timestamps in the future', async () => {
     partition('orders-0', { [segment(0)]: batch(0, 1, -1n, 30, 2, Date.now() + 86_400_000) })
     const [found] = await readLogDirReplicas(root)
-    expect(found?.writtenAt).toBeLessThanOrEqual(Date.now())
+    expect(found?.writtenAt).toBe(statSync(path.join(root, 'orders-0', segment(0))).mtimeMs)
   })
 
   it('reads a segment with very many small batches and one batch larger than the read buffer', async () => {

@@ -55,6 +55,8 @@ export interface OffsetSearch {
 }
 
 interface SnapshotContent {
+  /** Set if kdr has recovered one of the group's topics since this snapshot. */
+  readonly isCarried?: boolean
   readonly offsets: readonly PastOffset[]
   /** The topics that a backup leaves out. It has no offsets in them. */
   readonly leftOut: readonly string[]
@@ -72,16 +74,17 @@ const readOffsets = async (
   { kind, name }: SnapshotName,
   signal: AbortSignal,
 ): Promise<SnapshotContent> => {
+  const toContent = async (saved: readonly PastOffset[], leftOut: readonly string[]): Promise<SnapshotContent> => {
+    const offsets = await carry(saved)
+    const savedIds = new Set(saved.map(({ topicId }) => topicId))
+    return { offsets, leftOut, isCarried: offsets.some(({ topicId }) => !savedIds.has(topicId)) }
+  }
   if (kind === 'survey') {
     const survey = await readSavedSurvey(store, name, signal)
     const ids = new Map(survey.topics.map((topic) => [topic.name, topic.id]))
     const offsets = survey.clusterId === clusterId ? survey.groups?.find((each) => each.group === group)?.offsets : []
-    return {
-      offsets: await carry(
-        (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null })),
-      ),
-      leftOut: [],
-    }
+    const saved = (offsets ?? []).map((row) => ({ ...row, metadata: null, topicId: ids.get(row.topic) ?? null }))
+    return toContent(saved, [])
   }
 
   const archive = await openArchive(store, name, keyring, signal)
@@ -100,7 +103,7 @@ const readOffsets = async (
     isShareGroup: found?.protocolType === SHARE_GROUP_PROTOCOL,
   }))
   const leftOut = [...listTopicsLeftOutOfBackup(archive.manifest), ...listExcludedTopics(archive.manifest)]
-  return { offsets: await carry(offsets), leftOut }
+  return toContent(offsets, leftOut)
 }
 
 /**
@@ -245,7 +248,8 @@ const openHistory = async (opened: OpenedStore, search: OffsetSearch, signal: Ab
   }
 
   const readOffsetsAt = async (index: number) => (await readAt(index)).offsets
-  return { all, readAt: readOffsetsAt, findNewest, choose, explainNone }
+  const isCarried = async (index: number) => (await readAt(index)).isCarried === true
+  return { all, readAt: readOffsetsAt, isCarried, findNewest, choose, explainNone }
 }
 
 const readNamedSnapshot = async (
@@ -324,7 +328,10 @@ export const chooseOffsetSnapshot = async (
   if (ahead >= 0) return history.choose(candidate, 'the newest one with higher offsets than now')
 
   // No snapshot is ahead of the group, so the reset may have moved it forward, which looks like ordinary reading. If
-  // the group has moved forward more than once, kdr can only guess which move was the reset.
-  const isGuess = beforeCandidate >= 0 && isBehind(await history.readAt(candidate))
+  // the group has moved forward more than once, kdr can only guess which move was the reset. A recovery of the topic has
+  // verified the group's offsets, so the moves before it do not count against a later candidate.
+  const hasEarlierMove =
+    beforeCandidate >= 0 && ((await history.isCarried(candidate)) || !(await history.isCarried(beforeCandidate)))
+  const isGuess = hasEarlierMove && isBehind(await history.readAt(candidate))
   return history.choose(candidate, 'the newest one with different offsets', isGuess && describeGuess(group))
 }

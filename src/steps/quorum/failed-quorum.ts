@@ -181,7 +181,7 @@ export const resolveFromQuorumSurvey = <T>(
 ): Promise<StepResolution<T>> => world.survey(QUORUM_ASPECTS).then(resolve)
 
 /** Adds the fields that the journals of older releases lack. */
-const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
+export const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
   foreign: false,
   expired: [],
   maySwapAddresses: false,

@@ -21,7 +21,12 @@ import { isProjected } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { buildDiskInspection } from '../disks/inspection.ts'
 import { isAutoRestarting } from '../nodes.ts'
-import { checkControllerLogs, type FailedQuorum, resolveFailedQuorum } from './failed-quorum.ts'
+import {
+  checkControllerLogs,
+  type FailedQuorum,
+  resolveFailedQuorum,
+  upgradeJournalledQuorum,
+} from './failed-quorum.ts'
 import { listKraftNodes, needsMount, readControllerCopies } from './metadata-copies.ts'
 
 type MountedCopies = Map<string, Known<MetadataLogCopy>>
@@ -123,6 +128,10 @@ const confirmCase = (firstCheck: Decision<FailedQuorum>, mounted: MountedCopies)
       const checked = checkControllerLogs(now, quorum, copies)
       return 'target' in checked ? { target: { quorum: checked.target, doubt } } : checked
     },
+    migrate: ({ quorum, ...journalled }) => ({
+      ...journalled,
+      quorum: upgradeJournalledQuorum({ ...(quorum as object) }),
+    }),
     summary: ({ quorum }) => quorum.because,
   })
 

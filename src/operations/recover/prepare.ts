@@ -24,6 +24,7 @@ import type { OperationPorts } from '../ports.ts'
 import type { RecoveryPlan } from '../requests.ts'
 import type { PreparedRun, RunScope } from '../run.ts'
 import type { World } from '../world.ts'
+import { openGroupFindings } from './group-findings.ts'
 import { buildResumedOptions, buildScenarioOptions, confirmStoppedConnect, withClusterTitle } from './options.ts'
 
 /**
@@ -136,7 +137,7 @@ export const prepareRecovery = async (scope: RunScope, plan: RecoveryPlan): Prom
     return { ...run, runbook: await loadRunbook(withClusterTitle(scenario, world), sources) }
   }
   if (data.afterLoss !== undefined) {
-    const readGroupFindings = (await import('./group-findings.ts')).openGroupFindings(ports, world, data)
+    const readGroupFindings = openGroupFindings(ports, world, data)
     return { ...run, runbook: await loadRunbook(scenario, { ...NO_SCENARIO_SOURCES, readGroupFindings }) }
   }
   const openStore = openRecoveryStore(scope, () => ports.stores.at(data.store), { getOwner: scope.getRun })

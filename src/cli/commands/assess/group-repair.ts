@@ -6,6 +6,7 @@ import { indexPastRepairs } from '../../../judgement/loss/group-repairs.ts'
 import type { Message } from '../../../model/advice.ts'
 import { listRunsOf } from '../../../report/history.ts'
 import { formatRepairCommand, listPastRepairs } from '../../../steps/data/repair-records.ts'
+import { openRunHistory } from '../../run/team-history.ts'
 import { isArchiveFileName, parseAgainstFlag } from './baseline.ts'
 
 /**
@@ -18,7 +19,6 @@ export const addGroupRepair = async (
 ): Promise<{ readonly assessment: LossAssessment; readonly repair: Message | null }> => {
   if (!assessment.groups?.some(({ finding }) => finding)) return { assessment, repair: null }
 
-  const { openRunHistory } = await import('../../run/team-history.ts')
   const runs = listRunsOf((await openRunHistory(invocation)).store, 'offsets')
   const findRepair = indexPastRepairs(runs.flatMap(listPastRepairs))
   // Such a group has read on from the cut, and has come to its old offset again.

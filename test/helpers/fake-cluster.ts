@@ -1,6 +1,12 @@
 // A cluster in memory for the ports of a backup. Tests build the batches themselves, so that they control every byte
 // and every fetch.
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
+import {
+  BATCH_ATTRIBUTE,
+  BATCH_FIELD_OFFSET,
+  crc32c,
+  getBatchTimeRange,
+  walkBatches,
+} from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { type Known, known } from '../../src/model/known.ts'
 import type { OffsetQuery, ProducerState, TopicPartition, TransactionState } from '../../src/ports/kafka.ts'
@@ -139,6 +145,17 @@ export class FakeCluster {
 
   getPartition({ topic, partition }: TopicPartition): FakePartition | undefined {
     return this.topics.get(topic)?.partitions[partition]
+  }
+
+  findByTime(row: TopicPartition, time: number) {
+    const log = this.getPartition(row)
+    const found = [...walkBatches(Buffer.concat(log?.batches ?? []))].find(
+      (batch) => batch.baseOffset >= (log?.logStart ?? 0n) && getBatchTimeRange(batch).max >= time,
+    )
+    return {
+      offset: known(found?.baseOffset ?? -1n, 'fake'),
+      ...(found && { timestamp: getBatchTimeRange(found).max }),
+    }
   }
 
   readonly backup = {

@@ -5,8 +5,7 @@ import { readStoreInventory } from '../../src/backup/prune/inventory.ts'
 import { findLossHolds } from '../../src/backup/prune/lost-records.ts'
 import { type ResetNote, readAllNotes, writeResetNote } from '../../src/backup/resets/notes.ts'
 import type { StoredJournalEntry } from '../../src/engine/events.ts'
-import { getBatchTimeRange, walkBatches } from '../../src/model/batches/batch.ts'
-import { type Known, known, unknown } from '../../src/model/known.ts'
+import { type Known, unknown } from '../../src/model/known.ts'
 import { formatPartition, PartitionTable } from '../../src/model/partitions.ts'
 import type { ResetTarget } from '../../src/operations/resets/compare.ts'
 import { noteLosses } from '../../src/operations/resets/notes.ts'
@@ -132,17 +131,6 @@ export class LosingCluster extends ProtectedStore {
     return this.silent.has(formatPartition(row)) ? unknown('no answer', 'fake') : value
   }
 
-  #findByTime(row: TopicPartition, time: number) {
-    const log = this.cluster.getPartition(row)
-    const found = [...walkBatches(Buffer.concat(log?.batches ?? []))].find(
-      (batch) => batch.baseOffset >= (log?.logStart ?? 0n) && getBatchTimeRange(batch).max >= time,
-    )
-    return {
-      offset: known(found?.baseOffset ?? -1n, 'fake'),
-      ...(found && { timestamp: getBatchTimeRange(found).max }),
-    }
-  }
-
   readonly kafka = {
     ...this.cluster.kafka,
     metadata: async () => {
@@ -157,7 +145,7 @@ export class LosingCluster extends ProtectedStore {
       (await this.cluster.kafka.offsets(query, rows)).map((answer, at) => {
         const commonTime = 'time' in query ? query.time : undefined
         const time = 'times' in query ? query.times[at] : commonTime
-        const found = time === undefined ? answer : { ...answer, ...this.#findByTime(answer, time) }
+        const found = time === undefined ? answer : { ...answer, ...this.cluster.findByTime(answer, time) }
         return { ...found, offset: this.#hideIfSilent(answer, found.offset) }
       }),
     endOfEpoch: async (rows: readonly (TopicPartition & { readonly epoch: number })[]) =>

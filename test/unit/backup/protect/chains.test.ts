@@ -83,6 +83,12 @@ describe('restoring the backup "latest"', () => {
     await write()
     const toTime = kdr.now - 1
     kdr.cluster.clusterId = 'rebuilt'
+    // The pause ends only when each log shows its newest backed-up record.
+    const { offsets } = kdr.cluster.kafka
+    kdr.cluster.kafka.offsets = async (query, rows) =>
+      (await offsets(query, rows)).map((answer, at) =>
+        'times' in query ? { ...answer, ...kdr.cluster.findByTime(answer, query.times[at] ?? 0) } : answer,
+      )
     kdr.restart()
     await write(hours(1))
     expect((await listUsableBackups(kdr.store, 'rebuilt', NO_ABORT)).backups).toHaveLength(3)

@@ -32,6 +32,7 @@ export const offsetsScenario: Scenario = {
     '--group billing --bootstrap kafka1:9092 --store /var/kafka-backups',
     '--group billing --cluster prod --to-time 2026-11-23T03:15:00Z',
     '--after-loss --cluster prod',
+    '--group billing --cluster prod --from-run 20261123-031500-topic-4f2a9c',
   ],
   diagnosis: null,
   example: (now, _, name) => projectGroupDeleted(now, name),

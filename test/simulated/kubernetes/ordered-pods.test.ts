@@ -136,7 +136,6 @@ describe.each(['Parallel', 'OrderedReady'])('a recreation as %s that is cut off 
     expect(spellCommands(advice?.text)).toContain('StatefulSet kafka may be DELETED')
     expect(advice?.next).toEqual(['runs', 'resume', result.run])
 
-    simulation.files.set(path, manifest)
     const resumed = (await recoverBrokers(simulation, { resume: result.run })).result
     expect(resumed.outcome, resumed.why).toBe('recovered')
     expect(getSet(simulation)).toMatchObject({ isDeleted: false, ordered: true, replicas: 3 })
@@ -163,7 +162,13 @@ describe.each(['Parallel', 'OrderedReady'])('a recreation as %s that is cut off 
 
   it('stops a resume on a machine that lacks the manifest', async () => {
     const { simulation, result } = await cutOff()
-    expect((await recoverBrokers(simulation, { resume: result.run })).result).toMatchObject({
+    const { ports } = simulation
+    const files = {
+      ...ports.files,
+      read: () => Promise.reject(new KdrError('no such file', { code: 'file-unreadable' })),
+    }
+    const otherMachine = { ...simulation, ports: { ...ports, files } }
+    expect((await recoverBrokers(otherMachine, { resume: result.run })).result).toMatchObject({
       why: expect.stringContaining('cannot be read on this machine'),
       hint: expect.stringContaining('create it from your own manifest'),
     })

@@ -497,6 +497,9 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   if (target.serves === null)
     return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether ${name} serves`, [name])
   if (!target.serves) return null
+  // The leader lists a voter as fetching for some seconds after its stop. Only the platform shows that stop at once.
+  if (nodes.every(({ state }) => state === 'unknown'))
+    return buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell which nodes of the quorum run', listNames(nodes))
 
   const others = nodes.filter((node) => node.name !== name)
   const { missing, keepsMajority } = judgeVoterStop(target.serves, others, majority)

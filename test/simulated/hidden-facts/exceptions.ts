@@ -10,6 +10,17 @@ interface Exception {
   readonly before?: RegExp
 }
 
+/** The facts that show that brokers may take a following controller for the leader. */
+const SIGNS_OF_A_SWAP = [
+  'brokers.member',
+  'coordination.leaderId',
+  'coordination.quorum',
+  'coordination.voters',
+  'members.id',
+  'members.startedAt',
+  'members.state',
+]
+
 export const EXCEPTIONS: readonly Exception[] = [
   {
     reason: 'A stopped pod shows no disk. A minority of the quorum cannot elect itself, and must start to heal.',
@@ -74,6 +85,13 @@ export const EXCEPTIONS: readonly Exception[] = [
     allows: {
       'work stop-member': ['coordination.quorum', 'coordination.voters', 'members.id', 'members.startedAt'],
       'done start-member': ['members.state', 'members.volumes.state'],
+    },
+  },
+  {
+    reason: 'kdr restarts no controller on a guess. Its later wait for the brokers to follow the leader decides.',
+    allows: {
+      'work find-swapped-controllers': ['members', 'brokers', 'coordination', ...SIGNS_OF_A_SWAP],
+      'work stop-follower': SIGNS_OF_A_SWAP,
     },
   },
   {

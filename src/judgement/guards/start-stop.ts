@@ -497,13 +497,17 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   if (target.serves === null)
     return buildUnknownRefusal(MAJORITY_GUARD, `kdr cannot tell whether ${name} serves`, [name])
   if (!target.serves) return null
-  // The leader lists a voter as fetching for some seconds after its stop. Only the platform shows that stop at once.
-  if (nodes.every(({ state }) => state === 'unknown'))
-    return buildUnknownRefusal(MAJORITY_GUARD, 'kdr cannot tell which nodes of the quorum run', listNames(nodes))
-
   const others = nodes.filter((node) => node.name !== name)
   const { missing, keepsMajority } = judgeVoterStop(target.serves, others, majority)
   if (missing.length > 0) return refuseSecondStop(missing, status.value)
+  // A KRaft leader lists a voter as fetching for some seconds after its stop. Only the platform shows that stop at once.
+  const unread = status.value.kind === 'kraft' ? others.filter(({ state }) => state === 'unknown') : []
+  if (unread.length > 0)
+    return buildUnknownRefusal(
+      MAJORITY_GUARD,
+      `kdr cannot tell whether ${joinTruncatedNames(unread)} runs: kdr never stops a second node`,
+      listNames(nodes),
+    )
   if (keepsMajority) return null
 
   const remaining = `${others.length} of ${nodes.length} nodes`

@@ -96,7 +96,8 @@ describe.runIf(canMountTmpfs())('a restore on small disks', { timeout: minutes(1
   })
 
   it('takes a topic back in time that fits only once Kafka has removed its old files', async () => {
-    const moment = new Date().toISOString()
+    // The next record may get the present millisecond as its timestamp.
+    const moment = new Date(Date.now() - 1).toISOString()
     await clients.kafka.append(
       { topic: 'orders', partition: 0 },
       [{ key: null, value: Buffer.from('bad') }],

@@ -173,7 +173,6 @@ it('advises the export first in a complete loss, which saves a schema that is ne
     'all',
   )
   expect(rebuilt).toMatch(/late 1 .* that the backup lacks; kdr keeps a copy.*1 version restored/)
-  await kdr([0, 9], 'recover', 'schema-registry', '--schemas', inHome('lost.json'), ...GRANTS)
   expect((await callRegistry(addresses[1] ?? '', 'GET', '/subjects/late/versions/1')).body).toMatchObject(
     body as object,
   )

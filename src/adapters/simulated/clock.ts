@@ -2,6 +2,7 @@
 // process, and virtual time.
 import { getEventListeners, setMaxListeners } from 'node:events'
 import process from 'node:process'
+import { hasPendingThreadWork } from '../../model/thread-work.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Instant, Millis } from '../../units.ts'
 
@@ -199,7 +200,7 @@ export class VirtualTime {
     this.#pumping = false
     if (!this.#mayAdvance()) return
     try {
-      if (!hasPendingFileIo()) while (this.#mayAdvance() && !this.#runNextEvent());
+      if (!hasPendingThreadWork() && !hasPendingFileIo()) while (this.#mayAdvance() && !this.#runNextEvent());
     } finally {
       this.#pump()
     }

@@ -5,6 +5,7 @@ import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { sumBy } from '../../collections.ts'
 import { computeZstdMaxSize, loadZstd } from '../../model/batches/zstd.ts'
+import { trackThreadWork } from '../../model/thread-work.ts'
 import { MIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 import type { ParsedSegmentPath } from './layout.ts'
@@ -26,9 +27,9 @@ export const chooseAutoCompression = ([plain = 0, ...compressed]: BytesByCodec):
   plain > sumBy(compressed, (bytes = 0) => bytes) ? 'zstd' : 'none'
 
 export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> =>
-  promisify<Buffer, object, Buffer>(transform)(data, options)
+  trackThreadWork(promisify<Buffer, object, Buffer>(transform)(data, options))
 
-export const compressZstd = (content: Buffer): Promise<Buffer> => loadZstd().encoder.encode(content)
+export const compressZstd = (content: Buffer): Promise<Buffer> => trackThreadWork(loadZstd().encoder.encode(content))
 
 export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
@@ -53,7 +54,7 @@ const MAX_ZSTD_BLOCK_SLACK = 16
 const decompressZstd = async (content: Buffer, bytes: number): Promise<Buffer> => {
   if (computeZstdMaxSize(content) > MAX_ZSTD_BLOCK_SLACK * bytes + MIB / 2) throw new RangeError('too many blocks')
   const { decoder } = loadZstd()
-  return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? decoder.decodeSync(content) : decoder.decode(content)
+  return bytes <= MAX_SYNC_DECOMPRESS_BYTES ? decoder.decodeSync(content) : trackThreadWork(decoder.decode(content))
 }
 
 /**

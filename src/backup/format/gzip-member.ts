@@ -12,6 +12,7 @@ import { sumBy } from '../../collections.ts'
 import { errorCode } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
 import { copyIntoShared, freeBuffer, transformJoined } from '../../model/memory.ts'
+import { trackThreadWork } from '../../model/thread-work.ts'
 import { MIB } from '../../units.ts'
 import { runZlib } from './compression.ts'
 import { ArchiveDamageError } from './errors.ts'
@@ -299,14 +300,16 @@ export const peekGzipMember = async (member: Buffer, expected: number, minBytes:
  * closes, because a zlib stream that has reached the end of its data does not call the write's callback.
  */
 const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<void> =>
-  new Promise((resolve, reject) => {
-    stream.once('close', resolve)
-    stream.write(bytes, (failed) => {
-      stream.off('close', resolve)
-      if (failed) reject(failed)
-      else resolve()
-    })
-  })
+  trackThreadWork(
+    new Promise((resolve, reject) => {
+      stream.once('close', resolve)
+      stream.write(bytes, (failed) => {
+        stream.off('close', resolve)
+        if (failed) reject(failed)
+        else resolve()
+      })
+    }),
+  )
 
 /**
  * Compresses the pieces into one member, and returns its bytes. The header has a checksum of all compressed bytes, so

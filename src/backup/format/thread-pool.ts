@@ -5,6 +5,7 @@ import { availableParallelism } from 'node:os'
 import path from 'node:path'
 import type { Worker } from 'node:worker_threads'
 import { errorMessage } from '../../errors.ts'
+import { trackThreadWork } from '../../model/thread-work.ts'
 
 /** The files with a container's quota of processor time and its period, for cgroup v2 and v1. */
 const QUOTA_FILES = [['cpu.max'], ['cpu/cpu.cfs_quota_us', 'cpu/cpu.cfs_period_us']]
@@ -90,11 +91,13 @@ export class ThreadPool {
     const thread: PoolThread = {
       jobs,
       run: (job, moved) =>
-        new Promise((resolve, reject) => {
-          worker.postMessage(job, moved)
-          worker.ref()
-          jobs.push({ resolve, reject })
-        }),
+        trackThreadWork(
+          new Promise((resolve, reject) => {
+            worker.postMessage(job, moved)
+            worker.ref()
+            jobs.push({ resolve, reject })
+          }),
+        ),
     }
     this.#threads.push(thread)
     return thread
